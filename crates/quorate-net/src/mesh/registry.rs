@@ -195,9 +195,15 @@ impl Registry {
     }
 
     pub(super) fn stop(&self) {
-        self.stopped.send_replace(true);
+        // The waiting tasks are woken last. They drop their streams, and a peer would otherwise see
+        // a reset in place of the end of the connection.
+        self.stopped.send_if_modified(|stopped| {
+            *stopped = true;
+            false
+        });
         for connection in self.open() {
             connection.close(SHUT_DOWN);
         }
+        self.stopped.send_replace(true);
     }
 }
