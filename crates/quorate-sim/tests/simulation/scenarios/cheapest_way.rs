@@ -273,11 +273,13 @@ impl Draw {
         }
         self.wait_for_return(&mut world, late, leader, forced);
         assert_no_violation(&world);
-        // The simulated disk fails some checkpoints at random, which is no cost of the way.
+        // The simulated disk fails some checkpoints at random. Neither the wait for a retry nor the
+        // writes during that wait are a cost of the way.
         let waited = CHECKPOINT_RETRY * (retries(&world) - earlier_retries);
+        let written = waited.as_secs_f64() * self.load * self.rate as f64;
         Cost {
             seconds: (world.now() - began).saturating_sub(waited).as_secs_f64(),
-            bytes: (carried(&world) - before) as f64,
+            bytes: (carried(&world) - before) as f64 - written,
         }
     }
 
