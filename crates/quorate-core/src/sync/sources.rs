@@ -41,6 +41,12 @@ const FORGOTTEN_AFTER: u64 = 8;
 /// priority on the link, but a lost request looks the same.
 const EXCUSED_TIMEOUTS: u32 = 3;
 
+/// The bytes after which an idle connection has left its slow start, as far as one fetch needs.
+const SLOW_START_BYTES: u64 = 256 << 10;
+
+/// The round trips that a fetch takes during slow start, on a path without a queue.
+const SLOW_START_ROUND_TRIPS: u32 = 3;
+
 /// The requests that can reach a provider.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Route {
@@ -300,12 +306,21 @@ impl Source {
     /// link is then the bottleneck, and not the one that all answers share.
     pub(super) fn is_slower_than(&self, other: &Self) -> bool {
         let is_slower = self.typical > other.typical.saturating_mul(LEADER_WEIGHT);
-        self.has_queue(self.round_trip) && other.typical > 0 && is_slower
+        let is_other_free = is_slower || other.is_in_slow_start(other.round_trip);
+        self.has_queue(self.round_trip) && other.typical > 0 && is_other_free
     }
 
     /// Returns true if this provider's answers take longer than a path of this length explains.
     pub(super) fn has_queue(&self, round_trip: Duration) -> bool {
-        self.typical > 0 && window::has_queued(self.response_time(), round_trip)
+        let is_late = self.typical > 0 && window::has_queued(self.response_time(), round_trip);
+        is_late && !self.is_in_slow_start(round_trip)
+    }
+
+    /// Returns true if slow start explains this provider's response time, which then says nothing
+    /// about its link. Only further requests end a slow start.
+    fn is_in_slow_start(&self, round_trip: Duration) -> bool {
+        let explained = round_trip * SLOW_START_ROUND_TRIPS;
+        self.delivered < SLOW_START_BYTES && !window::has_queued(self.response_time(), explained)
     }
 
     /// Records an answer, during which this provider has delivered `delivered` bytes in all.

@@ -58,8 +58,7 @@ pub(super) fn is_thin(now: Time, load: &Load<'_>, loads: &[Load<'_>]) -> bool {
     let is_much_faster = |other: &Load<'_>| {
         other.works(now) && source.percent_of(other.source).is_some_and(|it| it < THIN)
     };
-    // The first answers on an idle connection take further round trips, for its slow start.
-    source.has_queue(source.round_trip() * 2)
+    source.has_queue(source.round_trip())
         && !source.is_forgotten(now)
         && loads.iter().any(is_much_faster)
 }
@@ -111,9 +110,18 @@ mod tests {
         sources.iter().enumerate().map(load).collect()
     }
 
+    fn ranking(leader: &Load<'_>) -> Ranking {
+        Ranking {
+            session: SessionId(0),
+            leader: Some(leader.member),
+            fetch_timeout: Duration::from_secs(5),
+            full_weight: 1,
+        }
+    }
+
     #[test]
     fn the_slow_start_of_a_long_connection_is_no_thin_link() {
-        for (round_trips, expected) in [(2, false), (3, false), (5, true)] {
+        for (round_trips, expected) in [(2, false), (4, false), (5, true)] {
             let mut sources = Sources::default();
             measure(&mut sources, 1, 40_000, round_trips);
             measure(&mut sources, 2, 600_000, 2);
@@ -124,17 +132,28 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_in_slow_start_gets_the_requests_that_end_it() {
+        for (bytes, is_in_slow_start) in [(32_000, true), (300_000, false)] {
+            let mut sources = Sources::default();
+            measure(&mut sources, 1, 300_000, 3);
+            measure(&mut sources, 2, bytes, 3);
+            let loads = loads(&sources, 1);
+            let leader = &loads[1];
+            let has_queue = leader.source.has_queue(ROUND_TRIP);
+            assert_eq!(has_queue, !is_in_slow_start);
+            let free = ranking(leader).free(Time(1), &loads);
+            let gets_more = free.iter().any(|load| load.member == leader.member);
+            assert_eq!(gets_more, is_in_slow_start);
+        }
+    }
+
+    #[test]
     fn a_thin_source_does_not_limit_the_leader_to_one_request() {
         let mut sources = Sources::default();
-        measure(&mut sources, 1, 40_000, 4);
+        measure(&mut sources, 1, 40_000, 5);
         measure(&mut sources, 2, 600_000, 3);
         let loads = loads(&sources, 1);
-        let ranking = Ranking {
-            session: SessionId(0),
-            leader: Some(loads[1].member),
-            fetch_timeout: Duration::from_secs(5),
-            full_weight: 1,
-        };
+        let ranking = ranking(&loads[1]);
         let free = |loads: &[Load<'_>]| {
             Vec::from_iter(ranking.free(Time(1), loads).iter().map(|load| load.member))
         };
