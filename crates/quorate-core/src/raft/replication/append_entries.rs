@@ -48,21 +48,26 @@ impl Raft {
         let mut has_timed_out = false;
         let last = self.log.last().index;
         let while_away = self.profile.snapshot_ttl;
+        let outage = self.profile.heartbeat * 2..while_away;
         for (member, progress) in leader.followers.iter_mut() {
             if let Some(backlog) = &mut progress.backlog {
                 has_timed_out |= backlog.expire(now, while_away);
+            }
+            // A timeout would repeat the fetches that the follower resumes after a short outage.
+            let silence = now.since(progress.last_contact());
+            if outage.contains(&silence) && progress.fetches_entries() {
+                progress.on_replaying(now);
             }
             // No answer can come sooner than a round trip, and a timeout halves the window.
             let on_its_way = self.timeouts.round_trip_to(*member).as_nanos() as u64;
             if progress.timed_out(Time(now.0.saturating_sub(on_its_way))) {
                 out.mark("raft.entries_without_an_answer");
-                if now.since(progress.last_contact()) < self.profile.election_max {
+                if silence < self.profile.election_max {
                     progress.check_slow_follower(now, while_away);
                 } else {
                     progress.check_for_loss();
                 }
-                let away = now.since(progress.last_contact()) >= while_away;
-                if away && progress.anchor().is_some() {
+                if silence >= while_away && progress.anchor().is_some() {
                     // The snapshot that the follower was restoring has expired too.
                     out.mark("staging.silent_for_too_long");
                     progress.fall_behind(last);

@@ -32,6 +32,7 @@
 //! | a provider sends wrong entries | the follower reports it, and asks another |
 //! | no provider is left | the follower rejects, and the leader sends the gap itself |
 //! | the follower cannot store entries | the window times out, and the leader probes |
+//! | the follower is silent | the delegations wait for it, for up to a snapshot TTL |
 //! | the leader or the link to it changes | pending delegations are dropped |
 //!
 //! A released follower asks only the named provider, and gets the rest of the gap from the leader

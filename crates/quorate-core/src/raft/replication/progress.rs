@@ -351,7 +351,7 @@ impl Progress {
             return self.inflights.restart_timer(now);
         }
         self.next = last.next();
-        if self.is_delegating() && self.replays.fetches {
+        if self.fetches_entries() {
             self.replays.delegated_upto = last;
             self.inflights.sent_hash(last, bytes, now, append_timeout);
         } else {
@@ -617,6 +617,11 @@ impl Progress {
             Mode::Delegate(upto) if room && self.next <= upto => Some(upto),
             _ => None,
         }
+    }
+
+    /// Returns true if the follower fetches delegated entries with timeouts of its own.
+    pub(super) fn fetches_entries(&self) -> bool {
+        self.is_delegating() && self.replays.fetches
     }
 
     /// Returns true if the follower is still busy with the entries that were delegated earlier.

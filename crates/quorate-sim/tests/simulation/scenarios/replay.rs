@@ -109,6 +109,24 @@ fn a_silent_provider_costs_one_timeout() {
 }
 
 #[test]
+fn a_short_outage_does_not_restart_the_delegations() {
+    let (mut world, late, _) = gap(1, 600);
+    world.set_bandwidth(late, None, Some(500_000));
+    wait(&mut world, 10, "first entries", |world| {
+        world.marks().contains_key("referral.appended")
+    });
+    let timeouts = |world: &World| world.marks().get("raft.entries_without_an_answer").copied();
+    let (before, ways) = (timeouts(&world), world.ways_of(late));
+    world.cut(&ways);
+    world.run_for(Duration::from_millis(1_500));
+    let leader = world.leader().expect("a leader");
+    assert!(world.view(late).unwrap().applied < world.view(leader).unwrap().applied);
+    assert_eq!(timeouts(&world), before);
+    world.mend(&ways);
+    wait_for_replay(&mut world, late);
+}
+
+#[test]
 fn a_delegated_replay_survives_a_leader_crash() {
     for seed in 0..scaled(1, 4) {
         let (mut world, late, _) = gap(seed, 600);
