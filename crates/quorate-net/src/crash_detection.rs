@@ -25,7 +25,7 @@ mod proof;
 use std::{
     collections::BTreeMap,
     io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{Arc, Mutex, MutexGuard},
 };
 
@@ -48,6 +48,21 @@ pub struct CrashPorts {
     pub v4: u16,
     /// The port for IPv6.
     pub v6: u16,
+    /// The only address on which the peer listens, unless that is a loopback address.
+    pub fixed_ip: Option<IpAddr>,
+}
+
+impl CrashPorts {
+    /// Returns the listener of a peer whose link has a path to `remote`.
+    fn address(self, remote: IpAddr) -> Option<SocketAddr> {
+        let remote = remote.to_canonical();
+        // A link within one machine may use the spare socket, beside which nothing listens. Any
+        // other path may cross a NAT, so its address is better than the announced one.
+        let fixed = self.fixed_ip.filter(|_| remote.is_loopback());
+        let ip = fixed.unwrap_or(remote);
+        let port = if ip.is_ipv4() { self.v4 } else { self.v6 };
+        (port != 0).then(|| SocketAddr::new(ip, port))
+    }
 }
 
 /// The listeners and the connections of one peer. Dropping the value closes them.
@@ -92,8 +107,9 @@ impl CrashDetector {
             tasks: JoinSet::new(),
         };
         let endpoint = transport.endpoint();
-        let sockets =
-            fixed_address(endpoint).map_or_else(|| endpoint.bound_sockets(), |it| vec![it]);
+        let fixed = fixed_address(endpoint);
+        detector.ports.fixed_ip = fixed.map(|address| address.ip());
+        let sockets = fixed.map_or_else(|| endpoint.bound_sockets(), |address| vec![address]);
         for mut address in sockets {
             address.set_port(port);
             match detector.listen(address) {
@@ -168,5 +184,29 @@ impl CrashDetector {
     /// Closes everything, and returns once the ports are free. Cancel-safe.
     pub async fn close(&mut self) {
         self.tasks.shutdown().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_path_over_loopback_gives_way_to_the_announced_address() {
+        for (fixed, remote, expected) in [
+            (None, "127.0.0.1", "127.0.0.1:4"),
+            (None, "::ffff:192.0.2.1", "192.0.2.1:4"),
+            (Some("10.0.0.1"), "127.0.0.1", "10.0.0.1:4"),
+            (Some("10.0.0.1"), "192.0.2.1", "192.0.2.1:4"),
+            (Some("fd00::1"), "127.0.0.1", "[fd00::1]:6"),
+        ] {
+            let ports = CrashPorts {
+                v4: 4,
+                v6: 6,
+                fixed_ip: fixed.map(|ip| ip.parse().unwrap()),
+            };
+            let address = ports.address(remote.parse().unwrap()).unwrap();
+            assert_eq!(address.to_string(), expected);
+        }
     }
 }

@@ -145,16 +145,10 @@ impl Connection {
     /// Returns the other peer's listener, if this peer wants it and the link's path is direct.
     fn address(&self) -> Option<SocketAddr> {
         let ports = (*self.wants.borrow())?;
-        let Address::Ip(mut address) = self.link.path()?.remote else {
+        let Address::Ip(remote) = self.link.path()?.remote else {
             return None;
         };
-        address.set_ip(address.ip().to_canonical());
-        address.set_port(if address.is_ipv4() {
-            ports.v4
-        } else {
-            ports.v6
-        });
-        (address.port() != 0).then_some(address)
+        ports.address(remote.ip())
     }
 
     async fn connect(&self, address: SocketAddr, purpose: Purpose) -> io::Result<TcpStream> {

@@ -95,7 +95,7 @@ impl Firewall {
                 });
             }
         });
-        CrashPorts { v4, v6: 0 }
+        CrashPorts { v4, ..ports }
     }
 }
 
@@ -174,7 +174,7 @@ async fn connections_without_a_proof_get_nothing_and_keep_no_member_out() {
 #[tokio::test]
 async fn a_peer_on_loopback_listens_nowhere_else() {
     let (peer, _) = pair().await;
-    let CrashPorts { v4, v6 } = peer.detector.ports();
+    let CrashPorts { v4, v6, .. } = peer.detector.ports();
     assert_eq!(v6, 0);
     // On Linux, all of 127.0.0.0/8 reaches a listener on every interface.
     let other = timeout(

@@ -5,10 +5,15 @@
 //! Every member can thus see which voters would notice a crash of the leader:
 //!
 //! ```text
-//! CRASH_DETECTION_FRAME  IPv4 port:2  IPv6 port:2  the start of each connected peer's id:8...
+//! CRASH_DETECTION_FRAME  IPv4 port:2  IPv6 port:2  IP:16  the prefix of each connected peer:8...
 //! ```
+//!
+//! The IP is the only one on which the peer listens, mapped to IPv6, or else all zeros.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv6Addr},
+};
 
 use bytes::Bytes;
 use quorate_core::{
@@ -85,14 +90,19 @@ impl CrashDetection {
 
     /// Handles a frame for which [`is_frame`] is true.
     fn on_frame(&mut self, link: LinkId, peer: PeerId, frame: &[u8]) {
-        let [_, _, a, b, c, d, ref connected @ ..] = *frame else {
+        let [_, _, a, b, c, d, ref rest @ ..] = *frame else {
             return;
         };
+        let Some((ip, connected)) = rest.split_first_chunk::<16>() else {
+            return;
+        };
+        let ip = IpAddr::from(*ip).to_canonical();
         let announcement = Announcement {
             link,
             ports: CrashPorts {
                 v4: u16::from_le_bytes([a, b]),
                 v6: u16::from_le_bytes([c, d]),
+                fixed_ip: (!ip.is_unspecified()).then_some(ip),
             },
             connected: connected.as_chunks().0.to_vec(),
             is_watched: false,
@@ -143,8 +153,14 @@ impl CrashDetection {
     }
 
     fn announcement(&self) -> Option<Bytes> {
-        let CrashPorts { v4, v6 } = self.detector.as_ref()?.ports();
+        let CrashPorts { v4, v6, fixed_ip } = self.detector.as_ref()?.ports();
+        let ip = match fixed_ip {
+            Some(IpAddr::V4(ip)) => ip.to_ipv6_mapped(),
+            Some(IpAddr::V6(ip)) => ip,
+            None => Ipv6Addr::UNSPECIFIED,
+        };
         let mut frame = [CRASH_DETECTION_FRAME, v4.to_le_bytes(), v6.to_le_bytes()].concat();
+        frame.extend(ip.octets());
         let room = (CONTROL_FRAME - frame.len()) / size_of::<Prefix>();
         frame.extend(self.connected.values().take(room).flatten());
         Some(frame.into())
@@ -211,7 +227,7 @@ mod tests {
                         detection.on_authenticated(link, other);
                         detection.on_connection(link, is_connected);
                     } else {
-                        let mut frame = vec![0; 6];
+                        let mut frame = vec![0; 22];
                         frame.extend(is_connected.then(|| prefix(other)).into_iter().flatten());
                         detection.on_frame(link, peer, &frame);
                     }
