@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use self::{
     block::{Block, Fetch, FetchState, Part},
-    preference::{is_thin, leader_is_spared, without_thin_sources},
+    preference::{leader_is_spared, without_thin_sources},
 };
 use super::{
     SyncOut,
@@ -285,7 +285,7 @@ impl Replay {
         let loads = without_thin_sources(now, &ranking, &loads);
         let is_spared = leader_is_spared(now, &ranking, &loads, raft);
         let mut free = ranking.free(now, &loads).into_iter();
-        let best = free.find(|it| !(ranking.leads(it) && (is_spared || is_thin(now, it, &loads))));
+        let best = free.find(|it| !(ranking.leads(it) && is_spared));
 
         let mut earlier = self.blocks[..place].iter().flat_map(Block::waiting);
         let is_earlier = |fetch: &Fetch| fetch.part.start() < part.start();

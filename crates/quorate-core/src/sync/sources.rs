@@ -71,6 +71,8 @@ pub(super) struct Source {
     typical: u64,
     /// The round-trip time without queueing.
     round_trip: Duration,
+    /// The shortest round trip that the link has reported. Unlike `round_trip`, it never grows.
+    distance: Option<Duration>,
     /// Bytes per second of one fetch, smoothed; 0 before the first answer.
     pub(super) rate: u64,
     latest: Option<Sample>,
@@ -147,6 +149,7 @@ impl Sources {
             },
             typical: 0,
             round_trip: Duration::ZERO,
+            distance: None,
             rate: 0,
             latest: None,
             pace: 0,
@@ -273,6 +276,9 @@ impl Source {
         if self.typical == 0 {
             self.round_trip = time;
         }
+        if !time.is_zero() && self.distance.is_none_or(|distance| time < distance) {
+            self.distance = Some(time);
+        }
     }
 
     pub(super) fn round_trip(&self) -> Duration {
@@ -306,20 +312,19 @@ impl Source {
     /// link is then the bottleneck, and not the one that all answers share.
     pub(super) fn is_slower_than(&self, other: &Self) -> bool {
         let is_slower = self.typical > other.typical.saturating_mul(LEADER_WEIGHT);
-        let is_other_free = is_slower || other.is_in_slow_start(other.round_trip);
+        let is_other_free = is_slower || other.is_in_slow_start();
         self.has_queue(self.round_trip) && other.typical > 0 && is_other_free
     }
 
     /// Returns true if this provider's answers take longer than a path of this length explains.
     pub(super) fn has_queue(&self, round_trip: Duration) -> bool {
-        let is_late = self.typical > 0 && window::has_queued(self.response_time(), round_trip);
-        is_late && !self.is_in_slow_start(round_trip)
+        self.typical > 0 && window::has_queued(self.response_time(), round_trip)
     }
 
     /// Returns true if slow start explains this provider's response time, which then says nothing
     /// about its link. Only further requests end a slow start.
-    fn is_in_slow_start(&self, round_trip: Duration) -> bool {
-        let explained = round_trip * SLOW_START_ROUND_TRIPS;
+    pub(super) fn is_in_slow_start(&self) -> bool {
+        let explained = self.distance.unwrap_or_default() * SLOW_START_ROUND_TRIPS;
         self.delivered < SLOW_START_BYTES && !window::has_queued(self.response_time(), explained)
     }
 

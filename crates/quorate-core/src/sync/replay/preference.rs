@@ -17,6 +17,9 @@ const AS_GOOD: u64 = 75;
 const THIN: u64 = 25;
 
 /// Returns true if the leader would not make the replay faster. All writes wait for its link.
+///
+/// The leader is left out for its rate only after its slow start. No other source would show that
+/// this judgement was wrong.
 pub(super) fn leader_is_spared(
     now: Time,
     ranking: &Ranking,
@@ -26,6 +29,10 @@ pub(super) fn leader_is_spared(
     let Some(leader) = loads.iter().find(|load| ranking.leads(load)) else {
         return false;
     };
+    let is_judged = !leader.source.is_in_slow_start();
+    if is_judged && is_thin(now, leader, loads) {
+        return true;
+    }
     // Answers that waited in no queue show only a lower bound of the leader's rate.
     let is_measured =
         leader.source.has_queue(leader.source.round_trip()) && !leader.source.is_forgotten(now);
@@ -37,7 +44,7 @@ pub(super) fn leader_is_spared(
             && load.source.missed() == 0
             && load.source.percent_of(leader.source) >= Some(AS_GOOD)
             && is_measured;
-        is_quick || is_as_good
+        is_quick || (is_judged && is_as_good)
     })
 }
 
@@ -53,12 +60,13 @@ pub(super) fn without_thin_sources<'s>(
 }
 
 /// Returns true if a source's own link is much slower than that of another, which works.
-pub(super) fn is_thin(now: Time, load: &Load<'_>, loads: &[Load<'_>]) -> bool {
+fn is_thin(now: Time, load: &Load<'_>, loads: &[Load<'_>]) -> bool {
     let source = load.source;
     let is_much_faster = |other: &Load<'_>| {
         other.works(now) && source.percent_of(other.source).is_some_and(|it| it < THIN)
     };
-    source.has_queue(source.round_trip())
+    // The first answers on an idle connection take further round trips, for its slow start.
+    source.has_queue(source.round_trip() * 2)
         && !source.is_forgotten(now)
         && loads.iter().any(is_much_faster)
 }
@@ -121,7 +129,7 @@ mod tests {
 
     #[test]
     fn the_slow_start_of_a_long_connection_is_no_thin_link() {
-        for (round_trips, expected) in [(2, false), (4, false), (5, true)] {
+        for (round_trips, expected) in [(2, false), (3, false), (5, true)] {
             let mut sources = Sources::default();
             measure(&mut sources, 1, 40_000, round_trips);
             measure(&mut sources, 2, 600_000, 2);
@@ -139,8 +147,7 @@ mod tests {
             measure(&mut sources, 2, bytes, 3);
             let loads = loads(&sources, 1);
             let leader = &loads[1];
-            let has_queue = leader.source.has_queue(ROUND_TRIP);
-            assert_eq!(has_queue, !is_in_slow_start);
+            assert_eq!(leader.source.is_in_slow_start(), is_in_slow_start);
             let free = ranking(leader).free(Time(1), &loads);
             let gets_more = free.iter().any(|load| load.member == leader.member);
             assert_eq!(gets_more, is_in_slow_start);
@@ -150,7 +157,7 @@ mod tests {
     #[test]
     fn a_thin_source_does_not_limit_the_leader_to_one_request() {
         let mut sources = Sources::default();
-        measure(&mut sources, 1, 40_000, 5);
+        measure(&mut sources, 1, 40_000, 4);
         measure(&mut sources, 2, 600_000, 3);
         let loads = loads(&sources, 1);
         let ranking = ranking(&loads[1]);
