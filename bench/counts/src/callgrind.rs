@@ -88,6 +88,12 @@ fn is_allocation(caller: &str, callee: &str) -> bool {
         && !caller.trim_start_matches('_').starts_with("mi_")
 }
 
+/// Rust's two manglings name a method `<a::Type>::method` and `a::Type::method`. The first also
+/// lists generic arguments, so only the start of a name says which crate the function belongs to.
 fn enters_state(caller: &str, callee: &str) -> bool {
-    STATE.iter().any(|name| callee.ends_with(name)) && !caller.contains("quorate_state::")
+    let callee = callee.replace(">::", "::");
+    let is_inside = caller
+        .trim_start_matches('<')
+        .starts_with("quorate_state::");
+    STATE.iter().any(|name| callee.ends_with(name)) && !is_inside
 }
