@@ -264,8 +264,10 @@ pub(crate) struct RecoveredLog {
 /// The exclusive lock on a data directory. Dropping it unlocks the directory.
 #[derive(Debug)]
 pub(crate) struct DirLock {
-    _file: FileLock,
+    // Fields drop in this order. The lock file is last, because a caller that sees it free expects
+    // to get both locks.
     _log: Option<FileLock>,
+    _file: FileLock,
 }
 
 impl DataDir {
@@ -592,13 +594,36 @@ fn try_lock(path: &Path, how: &str) -> Result<DirLock, DataDirError> {
     let name = path.join(LOCK);
     match platform::lock(&name, how) {
         Ok(file) => Ok(DirLock {
-            _file: file.into(),
             _log: None,
+            _file: file.into(),
         }),
         Err(LockError::Held(holder)) => Err(DataDirError::Locked {
             path: path.to_owned(),
             holder,
         }),
         Err(LockError::Io(doing, error)) => Err(DataDirError::io(&name, doing, error)),
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    /// The two threads race, so only some rounds would show a wrong order.
+    #[test]
+    fn the_log_is_free_as_soon_as_the_lock_file_is() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        fs::create_dir(path.join(LOG)).unwrap();
+        for _ in 0..1000 {
+            let mut lock = try_lock(path, "").unwrap();
+            lock._log = lock_log(path).unwrap();
+            let waiter = FileLock::from(File::open(path.join(LOCK)).unwrap());
+            std::thread::scope(|scope| {
+                scope.spawn(|| drop(lock));
+                waiter.lock_shared().unwrap();
+                assert!(lock_log(path).unwrap().is_some());
+            });
+        }
     }
 }
