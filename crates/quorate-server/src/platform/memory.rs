@@ -12,7 +12,7 @@ pub(crate) fn available() -> Option<u64> {
     // macOS does not enforce its limits on memory, and a Windows job object's are not read.
     #[cfg(not(target_os = "linux"))]
     {
-        let mut system = sysinfo::System::new();
+        let mut system = sysinfo::System::new().ok()?;
         system.refresh_memory_specifics(sysinfo::MemoryRefreshKind::nothing().with_ram());
         Some(system.total_memory()).filter(|it| *it > 0)
     }

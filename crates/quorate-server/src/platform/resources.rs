@@ -47,7 +47,10 @@ pub fn cpu_time() -> Duration {
 #[cfg(windows)]
 pub fn cpu_time() -> Duration {
     use sysinfo::{Pid, Process, ProcessRefreshKind, ProcessesToUpdate, System};
-    let (mut system, own) = (System::new(), Pid::from_u32(std::process::id()));
+    let Ok(mut system) = System::new() else {
+        return Duration::ZERO;
+    };
+    let own = Pid::from_u32(std::process::id());
     let cpu = ProcessRefreshKind::nothing().with_cpu();
     system.refresh_processes_specifics(ProcessesToUpdate::Some(&[own]), false, cpu);
     Duration::from_millis(system.process(own).map_or(0, Process::accumulated_cpu_time))
