@@ -9,7 +9,6 @@
 pub enum Access {
     Nobody,
     /// The file has this mode, which lets its group or everybody use it.
-    #[cfg_attr(windows, expect(dead_code))]
     Others(u32),
     Unknown,
 }
