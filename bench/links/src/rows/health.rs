@@ -68,7 +68,7 @@ fn held_back(options: &Options, fault: Fault, name: &str) -> anyhow::Result<Line
     let quorate = Writer::during(&group, &State::random(GROWING_KEYS), RATE, |writer| {
         wait::pause(Duration::from_secs(2))?;
         let began = match fault {
-            Fault::FullDisk => stop_storing(&parent),
+            Fault::FullDisk => stop_storing(&parent).map(|last| last.stored_at),
             Fault::ThinDownlink => lan
                 .limit_downlink(index + 1, THIN_MBIT)
                 .map(|()| Instant::now()),
@@ -104,11 +104,12 @@ pub(super) fn stuck_voter(options: &Options) -> anyhow::Result<Line> {
     witness.0.wait_for("spare voter", has_spare)?;
     let term = group.term()?;
     let quorate = Writer::during(&group, &State::random(GROWING_KEYS), RATE, |_| {
-        let began = stop_storing(victim)?;
-        let is_finished = wait::until(began + SETUP, || {
+        let mut last = stop_storing(victim)?;
+        let is_finished = wait::until(last.stored_at + SETUP, || {
+            last.update(victim)?;
             Ok(witness.status()?["tolerated_failures"] == 0 && !has_spare())
         })?;
-        Ok(figure(began.elapsed().as_secs_f64(), is_finished))
+        Ok(figure(last.stored_at.elapsed().as_secs_f64(), is_finished))
     })?;
     Ok(Line {
         what: "Seconds until a follower's status and probe report a voter with a full disk".into(),
@@ -139,20 +140,36 @@ pub(super) fn idle_disk(options: &Options) -> anyhow::Result<Line> {
     })
 }
 
-/// Fills the volume of `peer`, and waits until its log stops growing. Returns when it last grew.
-fn stop_storing(peer: &Peer) -> anyhow::Result<Instant> {
-    peer.fill_volume()?;
-    let (mut last, mut grew_at) = (None, Instant::now());
-    let has_stopped = wait::until(grew_at + SETUP, || {
+/// The end of a peer's log. A peer with a full disk may free some space, and store entries again.
+struct LastEntry {
+    index: Option<u64>,
+    stored_at: Instant,
+}
+
+impl LastEntry {
+    fn update(&mut self, peer: &Peer) -> anyhow::Result<()> {
         let index = peer.status()?["last"].as_u64();
-        if index != last {
-            last = index;
-            grew_at = Instant::now();
+        if index != self.index {
+            self.index = index;
+            self.stored_at = Instant::now();
         }
-        Ok(grew_at.elapsed() > Duration::from_secs(1))
+        Ok(())
+    }
+}
+
+/// Fills the volume of `peer`, and waits until its log has not grown for a second.
+fn stop_storing(peer: &Peer) -> anyhow::Result<LastEntry> {
+    peer.fill_volume()?;
+    let mut last = LastEntry {
+        index: None,
+        stored_at: Instant::now(),
+    };
+    let has_stopped = wait::until(last.stored_at + SETUP, || {
+        last.update(peer)?;
+        Ok(last.stored_at.elapsed() > Duration::from_secs(1))
     })?;
     ensure!(has_stopped, "the peer still stores entries after {SETUP:?}");
-    Ok(grew_at)
+    Ok(last)
 }
 
 pub(super) fn bursts(options: &Options) -> anyhow::Result<Line> {
