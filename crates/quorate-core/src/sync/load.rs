@@ -109,6 +109,11 @@ impl Load<'_> {
         self.late_at().is_some_and(|at| at <= now)
     }
 
+    /// Returns true if the provider is late, and has sent nothing for as long.
+    pub(super) fn has_paused(&self, now: Time) -> bool {
+        self.is_late(now) && now.since(self.source.heard) >= self.source.target() * 2
+    }
+
     pub(super) fn stall_time(&self, fetch_timeout: Duration) -> Duration {
         (self.source.target() * 4).min(fetch_timeout / 2)
     }

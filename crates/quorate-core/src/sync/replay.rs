@@ -19,6 +19,9 @@
 //! for some bytes in vain, the replay gives up. Wrong pieces do not show who sent them, so the
 //! replay then fetches only whole blocks.
 //!
+//! An [outage](Sources::note_pause) of this peer's own link delays the answers of all sources, so
+//! those answers measure nothing.
+//!
 //! The rate limits cover the entries that were committed when the replay began. A limit on later
 //! ones could keep the peer behind for ever.
 
@@ -31,7 +34,7 @@ use std::time::Duration;
 
 use self::{
     block::{Block, Fetch, FetchState, Part},
-    preference::{leader_is_spared, without_thin_sources},
+    preference::{is_much_slower, leader_is_spared, without_thin_sources},
 };
 use super::{
     SyncOut,
@@ -190,7 +193,13 @@ impl Replay {
         }
         for (member, source) in self.sources.iter_mut() {
             source.is_gone = !raft.linked().contains(&member);
-            source.note_round_trip(raft.round_trip_to(member));
+            // The first requests fill a thin uplink's queue, which would pass for distance. The
+            // leader is asked last, so its round trip shows the queue of this peer's own link.
+            let (round_trip, known) = (raft.round_trip_to(member), source.round_trip());
+            let is_loaded = source.was_asked_since(Time(0)) && raft.leader() != Some(member);
+            if !is_loaded || known.is_zero() || round_trip < known {
+                source.note_round_trip(round_trip);
+            }
         }
     }
 
@@ -223,10 +232,11 @@ impl Replay {
         let others = self.untried(block, fetch.part);
         for (member, other) in others.filter(|(_, other)| other.is_open(now)) {
             due = due.min(silent_since.after(source.target() * 4));
-            // This peer's own link may have slowed down since an earlier answer.
+            // This peer's own link may have slowed down since an earlier answer. That does not
+            // explain a source that has been much slower all along.
             let late_at = fetch.asked.after(source.target() * 2);
             if self.owed_bytes(member) == 0
-                && other.was_asked_since(late_at)
+                && (other.was_asked_since(late_at) || is_much_slower(source, other))
                 && let Some(needed) = other.time_for(self.owed_bytes(fetch.from))
             {
                 due = due.min(late_at.max(fetch.asked.after(needed.saturating_mul(4))));

@@ -65,6 +65,10 @@ pub(super) struct Source {
     pub(super) brought: Amount,
     /// The bytes of all its verified answers.
     delivered: u64,
+    /// The value of `delivered` at the latest outage, from which its connection starts anew.
+    restarted_at: Option<u64>,
+    /// When it last ended a [pause](Sources::note_pause), until an answer comes without one.
+    resumed_at: Option<Time>,
     /// The most items and bytes per fetch.
     pub(super) batch: Amount,
     /// The smoothed response time in nanoseconds; 0 before the first answer.
@@ -113,6 +117,8 @@ pub(super) struct Sources {
     /// The rate limit for all providers together.
     pub(super) limiter: RateLimiter,
     pub(super) window: Window,
+    /// The latest time at which this peer's own link may have been down.
+    outage_at: Time,
 }
 
 /// A quantity of snapshot data.
@@ -128,6 +134,7 @@ impl Sources {
             known: BTreeMap::new(),
             limiter: RateLimiter::new(profile.catch_up_rate),
             window: Window::default(),
+            outage_at: Time(0),
         }
     }
 
@@ -143,6 +150,8 @@ impl Sources {
         let source = self.known.entry(member).or_insert_with(|| Source {
             brought: Amount::default(),
             delivered: 0,
+            restarted_at: None,
+            resumed_at: None,
             batch: Amount {
                 items: profile.batch_items.clamp(1, limits::FETCH_ITEMS),
                 bytes: profile.batch_bytes.clamp(1, EFFICIENT_FETCH),
@@ -192,6 +201,40 @@ impl Sources {
         }
     }
 
+    /// Records that a provider has owed an answer, and sent nothing, for two target delays.
+    ///
+    /// Such a pause is taken for an outage, after which any connection may start slowly again. If
+    /// the provider's previous answer had one too, the delay is its own.
+    pub(super) fn note_pause(&mut self, now: Time, member: Member, has_ended: bool) {
+        let Some(source) = self.known.get_mut(&member) else {
+            return;
+        };
+        let is_outage = source.resumed_at.is_none();
+        if has_ended {
+            source.resumed_at = Some(now);
+        }
+        if is_outage {
+            self.outage_at = now;
+            for source in self.known.values_mut() {
+                source.restarted_at = Some(source.delivered);
+            }
+        }
+    }
+
+    /// Records an answer to a fetch from the time `asked`. Returns true if an outage has delayed
+    /// it. The answer then shows that the provider works, and says nothing about its speed.
+    pub(super) fn excuses(&mut self, now: Time, from: Member, asked: Time) -> bool {
+        let Some(source) = self.known.get_mut(&from) else {
+            return false;
+        };
+        source.resumed_at.take_if(|resumed_at| *resumed_at <= asked);
+        let is_excused = asked < self.outage_at && now.since(asked) > source.target();
+        if is_excused {
+            source.forgive();
+        }
+        is_excused
+    }
+
     /// Records a verified answer, and adapts the provider's batch size and the window.
     pub(super) fn on_answer(&mut self, from: Member, sample: Sample) {
         let Some(source) = self.known.get_mut(&from) else {
@@ -206,7 +249,13 @@ impl Sources {
         }
         source.latest = Some(sample);
         source.on_answer(sample.took, sample.bytes);
-        self.window.on_answer(sample, source.round_trip);
+        // The window would otherwise follow the slow start after each outage, and prolong it.
+        let round_trip = if source.is_restarting() {
+            source.round_trip.max(source.slow_start_time())
+        } else {
+            source.round_trip
+        };
+        self.window.on_answer(sample, round_trip);
     }
 
     /// Shortens all backoffs. The session calls this when it has no usable provider and requests a
@@ -324,8 +373,18 @@ impl Source {
     /// Returns true if slow start explains this provider's response time, which then says nothing
     /// about its link. Only further requests end a slow start.
     pub(super) fn is_in_slow_start(&self) -> bool {
-        let explained = self.distance.unwrap_or_default() * SLOW_START_ROUND_TRIPS;
-        self.delivered < SLOW_START_BYTES && !window::has_queued(self.response_time(), explained)
+        let delivered = self.delivered - self.restarted_at.unwrap_or(0);
+        delivered < SLOW_START_BYTES
+            && !window::has_queued(self.response_time(), self.slow_start_time())
+    }
+
+    /// Returns true during the slow start that follows an outage.
+    fn is_restarting(&self) -> bool {
+        self.restarted_at.is_some() && self.is_in_slow_start()
+    }
+
+    fn slow_start_time(&self) -> Duration {
+        self.distance.unwrap_or_default() * SLOW_START_ROUND_TRIPS
     }
 
     /// Records an answer, during which this provider has delivered `delivered` bytes in all.
@@ -425,10 +484,7 @@ impl Source {
         self.delivered = self.delivered.saturating_add(bytes);
         self.typical = smooth(self.typical, nanos);
         self.rate = smooth(self.rate, rate.unwrap_or(u64::MAX));
-        (self.strikes.silent, self.strikes.busy) = (0, 0);
-        self.missed = 0;
-        self.missed_at = None;
-        self.revive();
+        self.forgive();
         if took < self.target() {
             self.batch.items = self.batch.items.saturating_mul(2).min(limits::FETCH_ITEMS);
             // A small answer says little about a large one.
@@ -438,6 +494,14 @@ impl Source {
             self.batch.bytes = self.batch.bytes.min(bytes.max(LEAST_BYTES));
             self.halve();
         }
+    }
+
+    /// Forgets the timeouts and refusals of a provider that has answered.
+    fn forgive(&mut self) {
+        (self.strikes.silent, self.strikes.busy) = (0, 0);
+        self.missed = 0;
+        self.missed_at = None;
+        self.revive();
     }
 
     fn halve(&mut self) {
@@ -552,6 +616,25 @@ mod tests {
                 bytes: LEAST_BYTES
             }
         );
+    }
+
+    #[test]
+    fn only_a_lone_pause_excuses_the_slow_answers_of_all_providers() {
+        let at = |seconds| Time(0).after(Duration::from_secs(seconds));
+        let mut sources = one();
+        assert!(sources.admit(member(2), false, &GroupProfile::lan()));
+        assert!(!sources.excuses(at(2), member(2), at(1)));
+        // The other provider may be the first to answer after an outage.
+        sources.note_pause(at(3), member(1), false);
+        assert!(sources.excuses(at(3), member(2), at(2)));
+        sources.note_pause(at(4), member(1), true);
+        assert!(sources.excuses(at(4), member(1), at(2)));
+        // A second pause in a row is the provider's own delay.
+        sources.note_pause(at(6), member(1), true);
+        assert!(!sources.excuses(at(6), member(1), at(5)));
+        assert!(!sources.excuses(at(7), member(1), at(7)));
+        sources.note_pause(at(9), member(1), true);
+        assert!(sources.excuses(at(9), member(1), at(8)));
     }
 
     #[test]

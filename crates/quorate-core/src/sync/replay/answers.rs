@@ -27,6 +27,10 @@ const LINK_REPORT: Duration = Duration::from_millis(100);
 impl Replay {
     /// Records that data is arriving from a peer, which postpones the timeouts of its fetches.
     pub(crate) fn on_arrival(&mut self, now: Time, from: Member) {
+        let paused = self.loads().filter(|load| load.has_paused(now));
+        for member in Vec::from_iter(paused.map(|load| load.member)) {
+            self.sources.note_pause(now, member, member == from);
+        }
         if let Some(source) = self.sources.get_mut(from) {
             source.heard = now;
         }
@@ -138,8 +142,9 @@ impl Replay {
 
     /// Adapts the window and the source's record to an answer of `bytes`.
     fn measure(&mut self, now: Time, fetch: &Fetch, bytes: u64, raft: &Raft) {
-        // The backoff stands for this delay. One pause would otherwise make a source slow for long.
-        if fetch.state == FetchState::Overdue {
+        // One pause would otherwise make a source slow for long. An overdue one is in its backoff.
+        let is_excused = self.sources.excuses(now, fetch.from, fetch.asked);
+        if is_excused || fetch.state == FetchState::Overdue {
             return;
         }
         let sample = Sample {

@@ -6,7 +6,10 @@
 
 use crate::{
     raft::Raft,
-    sync::load::{Load, Ranking},
+    sync::{
+        load::{Load, Ranking},
+        sources::Source,
+    },
     time::Time,
 };
 
@@ -55,20 +58,36 @@ pub(super) fn without_thin_sources<'s>(
     ranking: &Ranking,
     loads: &[Load<'s>],
 ) -> Vec<Load<'s>> {
-    let stays = |load: &Load<'_>| ranking.leads(load) || !is_thin(now, load, loads);
+    // One missed answer may be an outage, in which a thin source would get the whole window.
+    let may_resume = |other: &Load<'_>| other.source.is_linked() && other.source.missed() <= 1;
+    let stays = |load: &Load<'_>| {
+        let has_its_fetch = load.fetches > 0 && is_thin_beside(now, load, loads, may_resume);
+        ranking.leads(load) || !(has_its_fetch || is_thin(now, load, loads))
+    };
     loads.iter().copied().filter(stays).collect()
 }
 
 /// Returns true if a source's own link is much slower than that of another, which works.
 fn is_thin(now: Time, load: &Load<'_>, loads: &[Load<'_>]) -> bool {
+    is_thin_beside(now, load, loads, |other| other.works(now))
+}
+
+fn is_thin_beside(
+    now: Time,
+    load: &Load<'_>,
+    loads: &[Load<'_>],
+    counts: impl Fn(&Load<'_>) -> bool,
+) -> bool {
     let source = load.source;
-    let is_much_faster = |other: &Load<'_>| {
-        other.works(now) && source.percent_of(other.source).is_some_and(|it| it < THIN)
-    };
+    let is_much_faster = |other: &Load<'_>| counts(other) && is_much_slower(source, other.source);
     // The first answers on an idle connection take further round trips, for its slow start.
     source.has_queue(source.round_trip() * 2)
         && !source.is_forgotten(now)
         && loads.iter().any(is_much_faster)
+}
+
+pub(super) fn is_much_slower(source: &Source, other: &Source) -> bool {
+    source.percent_of(other).is_some_and(|it| it < THIN)
 }
 
 #[cfg(test)]

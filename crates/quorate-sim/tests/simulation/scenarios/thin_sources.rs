@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use quorate_core::{Bootstrap, GroupEvent, Refusal, unstable::replay};
-use quorate_sim::{FaultKind, Storage, World};
+use quorate_sim::{DurationRange, FaultKind, Storage, World};
 
 use crate::cluster::{assert_no_violation, events, restores, settle, wait, world, write};
 
@@ -28,7 +28,12 @@ struct Group {
 
 impl Group {
     fn new(seed: u64) -> Self {
+        Self::with_delay(seed, None)
+    }
+
+    fn with_delay(seed: u64, delay: Option<DurationRange>) -> Self {
         let mut world = world(seed, &[Bootstrap::Expect(3); 3], |scenario| {
+            scenario.network.delay = delay.unwrap_or(scenario.network.delay);
             scenario.storage = Storage::Disk;
             scenario.profile.keep_log = true;
         });
@@ -101,6 +106,60 @@ fn a_source_with_a_thin_uplink_costs_little_time_and_sends_little() {
             assert!(sent < 250_000, "{case}: {sent}");
         }
     }
+}
+
+/// Returns the time of a return over 150 ms, on a link that fails for a second in every four. The
+/// first outage begins once the link has carried `first_bytes`.
+fn under_outages(uplink: u64, first_bytes: u64) -> Duration {
+    const LOOK: Duration = Duration::from_millis(100);
+    let mut group = Group::with_delay(1, Some(DurationRange::micros(75_000, 75_000)));
+    group.miss(4 * MB, 10_000);
+    let Group {
+        mut world, late, ..
+    } = group;
+    world.set_bandwidth(late, Some(FAST), Some(1_000_000));
+    world.set_bandwidth(group.other, Some(uplink), Some(FAST));
+    let wanted = world.view(group.leader).expect("it runs").commit;
+    let (began, before) = (world.now(), world.traffic(late).1);
+    world.start(late);
+    wait(&mut world, 30, "first bytes", |world| {
+        world.traffic(late).1 > before + first_bytes
+    });
+    let ways = world.ways_of(late);
+    for look in 0..1_200 {
+        match look % 40 {
+            0 => world.cut(&ways),
+            10 => world.mend(&ways),
+            _ => {}
+        }
+        world.run_for(LOOK);
+        if world.view(late).expect("it runs").applied.index >= wanted {
+            break;
+        }
+    }
+    assert_no_violation(&world);
+    assert_eq!(restores(&world, late), 0);
+    world.now() - began
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_source_with_a_thin_uplink_costs_little_time_between_outages() {
+    // 1 MiB and a dozen round trips.
+    const SLACK: Duration = Duration::from_millis(2_800);
+    let (mut thin, mut fast) = (Duration::ZERO, Duration::ZERO);
+    for kilobytes in [10, 20, 40, 60, 80, 100, 150, 400] {
+        let usual = under_outages(FAST, kilobytes * 1_000);
+        for uplink in [THIN / 2, THIN, 4 * THIN] {
+            let took = under_outages(uplink, kilobytes * 1_000);
+            let case = format!("{uplink} B/s, from {kilobytes} kB");
+            assert!(took < usual * 3 / 2 + SLACK, "{case}: {took:?}");
+            thin += took;
+            fast += usual;
+        }
+    }
+    // One return varies by the outage that it just meets or misses, so the sum has the tight bound.
+    assert!(thin < fast * 4 / 3, "{thin:?} against {fast:?}");
 }
 
 #[test]
