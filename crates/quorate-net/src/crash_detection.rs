@@ -152,6 +152,7 @@ impl CrashDetector {
         let (wanted, wants) = watch::channel(None);
         let connection = Connection {
             is_lower: self.transport.peer() < link.peer,
+            fixed_ip: self.ports.fixed_ip,
             link,
             inbox,
             proofs,

@@ -1,11 +1,17 @@
 //! The task that keeps the TCP connection of one link, and reports its end.
 
-use std::{future::pending, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    future::pending,
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
+    net::{TcpSocket, TcpStream},
     sync::{mpsc, watch},
     time::{Instant, sleep_until, timeout},
 };
@@ -45,6 +51,8 @@ pub(super) struct Connection {
     pub(super) proofs: Proofs,
     /// Whether this peer has the lower id. If both peers dial, that peer's connection stays.
     pub(super) is_lower: bool,
+    /// The only address on which this peer listens.
+    pub(super) fixed_ip: Option<IpAddr>,
     pub(super) arrivals: mpsc::Receiver<TcpStream>,
     pub(super) wants: watch::Receiver<Option<CrashPorts>>,
 }
@@ -153,7 +161,7 @@ impl Connection {
 
     async fn connect(&self, address: SocketAddr, purpose: Purpose) -> io::Result<TcpStream> {
         let handshake = async {
-            let mut stream = TcpStream::connect(address).await?;
+            let mut stream = connect_from(self.fixed_ip, address).await?;
             stream.write_all(&self.proofs.own(purpose)).await?;
             let mut answer = [0; 32];
             stream.read_exact(&mut answer).await?;
@@ -171,6 +179,21 @@ impl Connection {
     }
 }
 
+/// Connects from the address that the link uses too. A firewall may admit no other one.
+async fn connect_from(fixed_ip: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
+    let socket = match to {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    // Some systems reach a loopback address only from another one.
+    let has_route =
+        |ip: &IpAddr| ip.is_ipv4() == to.is_ipv4() && ip.is_loopback() == to.ip().is_loopback();
+    if let Some(ip) = fixed_ip.filter(has_route) {
+        socket.bind(SocketAddr::new(ip, 0))?;
+    }
+    socket.connect(to).await
+}
+
 fn kept_alive(stream: TcpStream) -> TcpStream {
     let keep_alive = TcpKeepalive::new().with_time(KEEP_ALIVE);
     let keep_alive = keep_alive.with_interval(KEEP_ALIVE_RETRY);
@@ -184,5 +207,29 @@ async fn ended(stream: &mut Option<TcpStream>) {
     match stream {
         Some(stream) => drop(stream.read(&mut [0]).await),
         None => pending().await,
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_comes_from_the_fixed_address_if_that_has_a_route() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let to = listener.local_addr().unwrap();
+        for (fixed, expected) in [
+            (Some("127.0.0.2"), "127.0.0.2"),
+            (Some("192.0.2.1"), "127.0.0.1"),
+            (Some("::1"), "127.0.0.1"),
+            (None, "127.0.0.1"),
+        ] {
+            let fixed = fixed.map(|ip| ip.parse().unwrap());
+            let _stream = connect_from(fixed, to).await.unwrap();
+            let (_, from) = listener.accept().await.unwrap();
+            assert_eq!(from.ip().to_string(), expected);
+        }
     }
 }
