@@ -59,10 +59,11 @@ fn a_voter_with_a_full_disk_is_named_until_it_has_space() {
     // The group is idle, so only the test write can find the fault.
     await_response(&other, "/readyz?spare=1", 503, &cause);
     // The first write that fails frees the ballast, so the writes must exceed that room too.
-    let put = Request::put("/v1/kv/large", vec![b'x'; LARGE]);
     let mut written = 0;
     eventually("a stuck voter", || {
         if written <= 2 * BALLAST || full.status()["disk"].is_null() {
+            // Writes to one key would make a restore the cheaper way, which has another report.
+            let put = Request::put(format!("/v1/kv/large-{written}"), vec![b'x'; LARGE]);
             if put.send(leader.http)?.status == 200 {
                 written += LARGE;
             }
