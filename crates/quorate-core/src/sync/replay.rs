@@ -13,7 +13,7 @@
 //! |---|---|
 //! | refuses, sends wrong entries or loses its link | no delay |
 //! | has sent nothing | four target delays, or `fetch_timeout` if it is the last source |
-//! | still sends | two target delays, and four times what an idle source needs since then |
+//! | still sends | two target delays, and four times what a tested or much faster idle one needs |
 //!
 //! A source that was too slow may be asked again after its backoff. If all sources have been asked
 //! for some bytes in vain, the replay gives up. Wrong pieces do not show who sent them, so the
