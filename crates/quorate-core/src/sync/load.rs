@@ -109,9 +109,15 @@ impl Load<'_> {
         self.late_at().is_some_and(|at| at <= now)
     }
 
-    /// Returns true if the provider is late, and has sent nothing for as long.
+    /// Returns since when the provider has owed an answer and sent nothing.
+    fn silent_since(&self) -> Option<Time> {
+        Some(self.oldest?.max(self.source.heard))
+    }
+
+    /// Returns true if that silence has lasted for two target delays.
     pub(super) fn has_paused(&self, now: Time) -> bool {
-        self.is_late(now) && now.since(self.source.heard) >= self.source.target() * 2
+        let silence = self.silent_since().map(|since| now.since(since));
+        silence >= Some(self.source.target() * 2)
     }
 
     pub(super) fn stall_time(&self, fetch_timeout: Duration) -> Duration {
@@ -119,8 +125,7 @@ impl Load<'_> {
     }
 
     pub(super) fn stalled_at(&self, fetch_timeout: Duration) -> Option<Time> {
-        let silent_since = self.oldest?.max(self.source.heard);
-        Some(silent_since.after(self.stall_time(fetch_timeout)))
+        Some(self.silent_since()?.after(self.stall_time(fetch_timeout)))
     }
 
     pub(super) fn is_stalled(&self, now: Time, fetch_timeout: Duration) -> bool {
