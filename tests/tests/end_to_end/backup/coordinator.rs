@@ -175,15 +175,20 @@ async fn errors_lost_replies_and_restarts_leave_a_complete_backup() {
 #[tokio::test(start_paused = true)]
 async fn a_follower_writes_and_a_standby_continues_without_a_gap() {
     let (mut cluster, (_, store)) = (cluster(3).await, faulty(0));
-    let (leader, _) = cluster.leader().await.unwrap();
+    let leader = (cluster.leader().await.unwrap().0 + 1) % 3;
     let mut model = Model::default();
-    // The leader starts first, so that it has to give the lease away.
     let first = started(&cluster.peer(leader).group, options(&store)).await;
     let mut backups = Vec::new();
     for i in (0..3).filter(|i| *i != leader) {
         let backup = Backup::start(&cluster.peer(i).group, options(&store)).await;
-        backups.push((i, backup.unwrap()));
+        let backup = backup.unwrap();
+        until(&backup, |it| matches!(it.role, BackupRole::Standby { .. })).await;
+        backups.push((i, backup));
     }
+    // A leader offers the lease once per term, so the writer leads only once the standbys poll.
+    let next = cluster.peer(leader);
+    let transfer = next.group.transfer_leader(Some(next.net.peer()));
+    soon(transfer).await.unwrap();
     let writes = |it: &super::BackupStatus| it.role == BackupRole::Writer;
     let waiting = backups.iter().map(|it| Box::pin(until(&it.1, writes)));
     let (_, place, _) = select_all(waiting).await;
