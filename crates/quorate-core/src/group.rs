@@ -439,18 +439,22 @@ impl Group {
         }
     }
 
-    /// Runs the timers that are due.
-    pub(crate) fn tick(&mut self, now: Now, out: &mut Outbox) {
+    /// Runs the bootstrap protocol.
+    fn tick_formation(&mut self, now: Time, out: &mut Outbox) {
         let log = LogStatus {
             bare: self.is_bare(),
             voted: self.has_voted(),
         };
-        let step =
-            self.formation
-                .tick(now.time, self.history.genesis(), log, &mut self.random, out);
-        if let Some(step) = step {
-            self.take_step(now.time, step, out);
+        let (formation, genesis) = (&mut self.formation, self.history.genesis());
+        formation.note_linked(self.presence.linked().len());
+        if let Some(step) = formation.tick(now, genesis, log, &mut self.random, out) {
+            self.take_step(now, step, out);
         }
+    }
+
+    /// Runs the timers that are due.
+    pub(crate) fn tick(&mut self, now: Now, out: &mut Outbox) {
+        self.tick_formation(now.time, out);
         if let Some(raft) = &mut self.raft {
             raft.tick(now.time, out);
         }
@@ -528,16 +532,7 @@ impl Group {
             self.formation.established();
         }
         if self.raft.is_none() || bare {
-            let log = LogStatus {
-                bare,
-                voted: self.has_voted(),
-            };
-            let step =
-                self.formation
-                    .tick(now.time, self.history.genesis(), log, &mut self.random, out);
-            if let Some(step) = step {
-                self.take_step(now.time, step, out);
-            }
+            self.tick_formation(now.time, out);
         }
         if self.is_poisoned() {
             self.state_sync.divergence.ask_at = None;

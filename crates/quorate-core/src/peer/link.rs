@@ -527,7 +527,7 @@ impl Links {
 
     /// Returns true while a peer with a known address has neither sent a `Hello` nor failed.
     ///
-    /// The `Hello` shows whether the peer runs a group, and its announcement follows at once.
+    /// The `Hello` shows whether the peer runs a group, which then awaits its announcement.
     pub(crate) fn awaits_answers(&self) -> bool {
         self.known.values().any(|known| !known.answered)
     }

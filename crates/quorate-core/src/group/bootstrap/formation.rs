@@ -54,7 +54,8 @@
 //! - an established history, or a genesis that some peer holds;
 //! - a peer that bootstraps in another mode;
 //! - a peer with a known address whose dial has neither succeeded nor failed, which may take longer
-//!   on a slow machine.
+//!   on a slow machine;
+//! - a connected peer whose first announcement has not arrived.
 //!
 //! If the holder dies, the next holder starts the wait again, so at most one peer bootstraps at a
 //! time. Without a lock, the lowest connected peer in auto mode bootstraps after the same wait. A
@@ -115,6 +116,8 @@ pub(crate) struct Formation {
     holds_lock: bool,
     /// Whether a dial to a known address has neither succeeded nor failed yet.
     unanswered: bool,
+    /// The number of connected peers that have proven the key.
+    linked: usize,
     /// Since when nothing has blocked a bootstrap, and how long that must last.
     clear: Option<(Time, Duration)>,
     planted: Planted,
@@ -181,6 +184,7 @@ impl Formation {
             repeat_at: Time(0),
             holds_lock: false,
             unanswered: false,
+            linked: 0,
             clear: None,
             planted,
         }
@@ -226,6 +230,11 @@ impl Formation {
     /// Records whether a dial to a known address has neither succeeded nor failed yet.
     pub(crate) fn note_unanswered(&mut self, unanswered: bool) {
         self.unanswered = unanswered;
+    }
+
+    /// Records the number of connected peers, each of which sends an announcement.
+    pub(crate) fn note_linked(&mut self, linked: usize) {
+        self.linked = linked;
     }
 
     /// Returns true if this peer has refused or dropped the genesis.
@@ -537,7 +546,8 @@ impl Formation {
             };
             announcement.genesis.is_some() || bootstraps
         };
-        let may = self.bootstrap_intent() == BootstrapIntent::Perhaps && !self.unanswered;
+        let has_heard_all = !self.unanswered && self.announcements.len() >= self.linked;
+        let may = self.bootstrap_intent() == BootstrapIntent::Perhaps && has_heard_all;
         if !may || self.announcements.values().any(is_obstacle) {
             self.clear = None;
             return false;

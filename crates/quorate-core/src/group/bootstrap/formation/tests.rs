@@ -178,6 +178,25 @@ fn a_peer_that_has_dropped_its_accepted_genesis_is_asked_again() {
     assert_eq!(asked(&holder), 1);
 }
 
+#[test]
+fn a_lock_holder_waits_for_the_announcement_of_each_connected_peer() {
+    let (me, form) = (member(1, 1), Bootstrap::Auto { locked: true });
+    let mut formation = Formation::new(GroupId([9; 16]), me, form, Planted::default(), []);
+    let (mut out, mut random) = (Outbox::default(), Random::new(1, me.peer));
+    let mut bootstraps_at = |formation: &mut Formation, seconds| {
+        let now = Time(0).after(Duration::from_secs(seconds));
+        formation.tick(now, None, LogStatus::default(), &mut random, &mut out);
+        formation.holds_one()
+    };
+    formation.on_bootstrap_lock();
+    formation.note_linked(1);
+    assert!(!bootstraps_at(&mut formation, 1));
+    assert!(!bootstraps_at(&mut formation, 2));
+    formation.on_announcement(member(2, 1), announcement(None, BootstrapIntent::Never));
+    assert!(!bootstraps_at(&mut formation, 3));
+    assert!(bootstraps_at(&mut formation, 4));
+}
+
 /// Returns after how many seconds peer `me` proposes, if it expects three and sees `others`.
 fn proposes(me: u8, others: &[u8]) -> Option<u64> {
     let mut formation = Formation::new(
