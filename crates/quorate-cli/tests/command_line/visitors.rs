@@ -408,7 +408,11 @@ fn laptops_with_outdated_logs_name_the_last_one_and_stop_at_once() {
 
     let mut waiting = Vec::from_iter(names[..4].iter().map(|name| laptop(&world, name, &[])));
     for peer in &waiting {
-        assert!(await_blame(peer, "laptop-5").contains("last_known"));
+        // The peers are still connecting, so a report may have another next step at first.
+        settles("the advice for reads", || {
+            let stall = await_blame(peer, "laptop-5");
+            stall.contains("last_known").then_some(()).ok_or(stall)
+        });
     }
     let outdated = waiting[0].status();
     assert!(outdated["voters"].as_array().unwrap().len() > 3);
