@@ -152,12 +152,16 @@ impl Member {
 
     /// Waits until every member has reported that it stores this peer's policy and secret.
     async fn confirmed(&self) -> AccessStatus {
-        until(&self.access, |access| {
-            let status = access.status();
-            let is_confirmed = status.peers.iter().all(|it| it.up_to_date != Some(false));
-            is_confirmed.then_some(status)
-        })
-        .await
+        loop {
+            let (changed, status) = (self.access.changed(), self.access.status());
+            if status.peers.iter().all(|it| it.up_to_date != Some(false)) {
+                return status;
+            }
+            if tokio::time::timeout(PATIENCE, changed).await.is_err() {
+                let (now, group) = (self.access.status(), self.group.status());
+                panic!("no change since {status:#?}\nnow: {now:#?}\n{group:#?}");
+            }
+        }
     }
 }
 
