@@ -69,7 +69,10 @@ impl Peer {
         let Some(peer) = from.map(|it| it.peer) else {
             return;
         };
-        self.note_progress(now, group, peer, message.saved, effects);
+        // Each new route repeats the report, so a late one on a superseded link may be outdated.
+        if self.links.route_of(peer) == Some(link) {
+            self.note_progress(now, group, peer, message.saved, effects);
+        }
         let secrets = Admission::new(None, Default::default(), message.secrets);
         self.merge_admission(now, group, (secrets, false), effects);
     }

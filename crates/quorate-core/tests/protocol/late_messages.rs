@@ -3,7 +3,8 @@
 use std::{cell::Cell, time::Duration};
 
 use quorate_core::{
-    Bootstrap, ClientSequence, Cursor, Digest, GroupView, Index, Input, Lane,
+    Bootstrap, ClientSequence, Cursor, Digest, Effect, GroupView, Index, Input, Lane, PeerInput,
+    access::{Admission, Policy},
     wire::{Address, DelegatedAppend, Message, Replication, encode_replication},
 };
 
@@ -125,6 +126,48 @@ fn an_outcome_counts_although_a_duplicate_has_replaced_its_link() {
     });
     assert_committed(&wire.answer(FOLLOWER, request), "forwarded");
     assert!(wire.run(LIMIT, |wire| !wire.links.contains_key(&link)));
+}
+
+/// Lets the follower store a policy, and returns the effects that report it.
+fn store_policy(wire: &mut Wire, revision: u64) -> Vec<Effect> {
+    let group = wire.group;
+    let mut policy = Policy::default();
+    policy.revision = revision;
+    let admission = Admission::new(view(wire, FOLLOWER).genesis, policy, Vec::new());
+    let saved = admission.progress();
+    let inputs = [
+        PeerInput::Admission {
+            group,
+            admission: Box::new(admission),
+            is_current: true,
+        },
+        PeerInput::AdmissionSaved { group, saved },
+        PeerInput::Settle,
+    ];
+    let handle = |input| wire.nodes[FOLLOWER].handle(wire.now, input);
+    inputs.into_iter().flat_map(handle).collect()
+}
+
+#[test]
+fn a_report_on_a_replaced_link_does_not_overwrite_a_newer_one() {
+    let mut wire = pair();
+    let link = *wire.links.keys().next().expect("a link");
+    let delayed = store_policy(&mut wire, 1);
+    let is_on_link =
+        |effect: &Effect| matches!(effect, Effect::Send { link: on, .. } if *on == link);
+    assert!(delayed.iter().any(is_on_link));
+    wire.dial(LEADER, member(FOLLOWER as u8).peer);
+    wire.quiet();
+
+    for effects in [store_policy(&mut wire, 2), delayed] {
+        assert!(wire.links.contains_key(&link));
+        for effect in effects {
+            wire.execute(FOLLOWER, effect);
+        }
+        wire.quiet();
+        let (_, reports) = wire.nodes[LEADER].peer.admission(wire.group).unwrap();
+        assert_eq!(reports[&member(FOLLOWER as u8).peer].revision, 2);
+    }
 }
 
 #[test]
