@@ -391,12 +391,15 @@ impl World {
                 genesis.is_some_and(|genesis| other.tombstones().contains_key(&genesis))
             };
             let views = || (0..self.peers()).filter_map(|other| self.view(other));
-            let mut voters = views().filter(|other| own.configuration.is_voter(other.me));
+            let voters = || views().filter(|other| own.configuration.is_voter(other.me));
             let runs = |voter| views().any(|other| other.me == voter);
+            // A voter that has lost the end of its log does not campaign.
+            let can_elect =
+                own.configuration.quorum(runs) && voters().any(|voter| voter.floor().is_none());
             views().any(|other| knows_end(&other))
-                && !voters.any(|voter| knows_end(&voter))
+                && !voters().any(|voter| knows_end(&voter))
                 && !own.configuration.voters.is_empty()
-                && !own.configuration.quorum(runs)
+                && !can_elect
                 && own.reported_conflicts().next().is_some()
         };
         for peer in Vec::from_iter(self.healed.iter().copied().filter(is_stranded)) {

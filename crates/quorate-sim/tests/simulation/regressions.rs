@@ -19,6 +19,10 @@ const MARKS: &[(&str, &str)] = &[
     ),
     ("disk-fails-unnoticed", "disk: failed under a peer"),
     (
+        "dissolved-while-down",
+        "liveness: a member of a dissolved history reports it",
+    ),
+    (
         "equal-revisions-in-two-histories",
         "transactions: equal revision in another history",
     ),
