@@ -6,8 +6,11 @@
 //! | [`loss_filter`], if enabled | CUBIC takes random loss for congestion. |
 //! | [`stall`] | After an outage, a full window waits for a probe timeout of several seconds. |
 //!
-//! A path starts like a new one when a stall ends. CUBIC would take the outage's losses for
-//! congestion, and then need many seconds without slow start to regain the link.
+//! The packets that are lost in a stall are no sign of congestion, so the path keeps its window.
+//! CUBIC would end its slow start, and then need many seconds to regain the link.
+//!
+//! Rejected alternative: a new slow start after each stall. A receiver that is paused again and
+//! again would get only the first few packets each time.
 
 mod burst_limit;
 mod loss_filter;
@@ -40,8 +43,6 @@ struct Cubic {
     /// Whether `inner` was told of the last loss.
     saw_last_loss: bool,
     stall: Stall,
-    factory: Arc<CubicFactory>,
-    mtu: u16,
     /// The number of the latest packet.
     last_packet: u64,
     /// The number of the last packet before the end of the latest stall.
@@ -50,38 +51,22 @@ struct Cubic {
 
 impl ControllerFactory for CubicFactory {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
-        Box::new(Cubic::new(self, now, current_mtu))
+        let mut config = CubicConfig::default();
+        config.initial_window(self.initial_window);
+        Box::new(Cubic {
+            inner: Arc::new(config).build(now, current_mtu),
+            limit: BurstLimit::new(now),
+            filter: self.filters_loss.then(|| LossFilter::new(now)),
+            saw_last_loss: false,
+            stall: Stall::new(now),
+            last_packet: 0,
+            stalled_upto: None,
+        })
     }
 }
 
 impl Cubic {
-    fn new(factory: Arc<CubicFactory>, now: Instant, mtu: u16) -> Self {
-        let mut config = CubicConfig::default();
-        config.initial_window(factory.initial_window);
-        Self {
-            inner: Arc::new(config).build(now, mtu),
-            limit: BurstLimit::new(now),
-            filter: factory.filters_loss.then(|| LossFilter::new(now)),
-            saw_last_loss: false,
-            stall: Stall::new(now),
-            factory,
-            mtu,
-            last_packet: 0,
-            stalled_upto: None,
-        }
-    }
-
-    fn restart(&mut self, now: Instant) {
-        *self = Self {
-            stall: self.stall.clone(),
-            last_packet: self.last_packet,
-            stalled_upto: Some(self.last_packet),
-            ..Self::new(self.factory.clone(), now, self.mtu)
-        };
-        self.limit.on_mtu_update(self.mtu);
-    }
-
-    fn predates_restart(&self, packet: u64) -> bool {
+    fn precedes_end_of_stall(&self, packet: u64) -> bool {
         Some(packet) <= self.stalled_upto
     }
 }
@@ -102,11 +87,8 @@ impl Controller for Cubic {
         app_limited: bool,
         rtt: &RttEstimator,
     ) {
-        self.stall.on_ack(sent);
-        if self.predates_restart(packet) {
-            return;
-        }
         self.limit.on_ack(now, sent, bytes, rtt.min());
+        self.stall.on_ack(sent);
         if let Some(filter) = &mut self.filter {
             filter.on_ack(now, now.saturating_duration_since(sent));
         }
@@ -116,12 +98,12 @@ impl Controller for Cubic {
     fn on_end_acks(&mut self, now: Instant, in_flight: u64, _: bool, _: Option<u64>) {
         self.limit.on_end_acks(in_flight);
         if self.stall.on_end_acks(now, in_flight) {
-            self.restart(now);
+            self.stalled_upto = Some(self.last_packet);
         }
     }
 
     fn on_packet_lost(&mut self, bytes: u16, packet: u64, _: Instant) {
-        if self.predates_restart(packet) {
+        if self.precedes_end_of_stall(packet) {
             return;
         }
         // A packet with only acks has the size 0. QUIC reports its loss but never its delivery, so
@@ -142,7 +124,7 @@ impl Controller for Cubic {
         lost_bytes: u64,
         last_lost: u64,
     ) {
-        if !is_ecn && self.predates_restart(last_lost) {
+        if !is_ecn && self.precedes_end_of_stall(last_lost) {
             self.saw_last_loss = false;
             return;
         }
@@ -163,7 +145,6 @@ impl Controller for Cubic {
     }
 
     fn on_mtu_update(&mut self, mtu: u16) {
-        self.mtu = mtu;
         self.limit.on_mtu_update(mtu);
         self.inner.on_mtu_update(mtu);
     }
@@ -184,7 +165,6 @@ impl Controller for Cubic {
         Box::new(Self {
             inner: self.inner.clone_box(),
             stall: self.stall.clone(),
-            factory: self.factory.clone(),
             ..*self
         })
     }
@@ -200,6 +180,8 @@ impl Controller for Cubic {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     const WINDOW: u64 = 120_000;
@@ -234,31 +216,44 @@ mod tests {
         }
     }
 
+    /// Returns a controller whose packet 2 has waited for `delay`, and the time after that. Its
+    /// burst limit has grown, and its path has a round trip of 100 ms.
+    fn after_a_delay(delay: Duration) -> (Box<Cubic>, Instant) {
+        let round_trip = Duration::from_millis(100);
+        let start = Instant::now();
+        let controller = controller(false, start).into_any();
+        let mut cubic = controller.downcast::<Cubic>().unwrap();
+        cubic.on_packet_sent(start, 1_200, 1);
+        let acked = start + round_trip;
+        cubic.stall.on_ack(start);
+        cubic.limit.on_ack(acked, start, WINDOW, round_trip);
+        cubic.on_end_acks(acked, 0, false, None);
+        assert_eq!(cubic.window(), WINDOW);
+
+        cubic.on_packet_sent(acked, 1_200, 2);
+        cubic.on_end_acks(acked + delay, 0, false, None);
+        (cubic, acked + delay)
+    }
+
     #[test]
-    fn the_losses_of_an_outage_leave_a_new_paths_window() {
-        let round_trip = std::time::Duration::from_millis(100);
-        for (round_trips, is_outage) in [(2, false), (20, true)] {
-            let mut now = Instant::now();
-            let mut cubic = controller(false, now)
-                .into_any()
-                .downcast::<Cubic>()
-                .unwrap();
-            cubic.on_packet_sent(now, 1_200, 1);
-            cubic.stall.on_ack(now);
-            now += round_trip;
-            cubic.on_end_acks(now, 0, false, None);
+    fn a_paused_receiver_costs_no_window() {
+        let (cubic, _) = after_a_delay(Duration::from_secs(2));
+        assert!(cubic.precedes_end_of_stall(2));
+        assert_eq!(cubic.window(), WINDOW);
+    }
 
-            let sent = now;
-            cubic.on_packet_sent(sent, 1_200, 2);
-            now += round_trip * round_trips;
-            cubic.on_end_acks(now, 0, false, None);
-            cubic.on_congestion_event(now, sent, true, false, 1_200, 2);
-            assert_eq!(cubic.metrics().congestion_window == WINDOW, is_outage);
+    #[test]
+    fn only_the_losses_of_an_outage_leave_the_window() {
+        for (millis, is_outage) in [(200, false), (2_000, true)] {
+            let delay = Duration::from_millis(millis);
+            let (mut cubic, now) = after_a_delay(delay);
+            cubic.on_congestion_event(now, now - delay, true, false, 1_200, 2);
+            assert_eq!(cubic.window() == WINDOW, is_outage);
 
-            now += round_trip;
-            cubic.on_packet_sent(now, 1_200, 3);
-            cubic.on_congestion_event(now, now, false, false, 1_200, 3);
-            assert!(cubic.metrics().congestion_window < WINDOW);
+            let later = now + Duration::from_millis(100);
+            cubic.on_packet_sent(later, 1_200, 3);
+            cubic.on_congestion_event(later, later, false, false, 1_200, 3);
+            assert!(cubic.window() < WINDOW);
         }
     }
 
