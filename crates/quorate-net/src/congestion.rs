@@ -6,11 +6,12 @@
 //! | [`loss_filter`], if enabled | CUBIC takes random loss for congestion. |
 //! | [`stall`] | After an outage, a full window waits for a probe timeout of several seconds. |
 //!
-//! The packets that are lost in a stall are no sign of congestion, so the path keeps its window.
-//! CUBIC would end its slow start, and then need many seconds to regain the link.
+//! A stall that has lost packets was an outage, and the path starts like a new one. CUBIC would
+//! take those losses for congestion, and then need many seconds without slow start to regain the
+//! link. Keeping the window would flood a path that has become thinner.
 //!
-//! Rejected alternative: a new slow start after each stall. A receiver that is paused again and
-//! again would get only the first few packets each time.
+//! A stall without losses was a pause of the receiver, and changes nothing. A receiver that is
+//! paused again and again would otherwise get only the first few packets each time.
 
 mod burst_limit;
 mod loss_filter;
@@ -43,30 +44,56 @@ struct Cubic {
     /// Whether `inner` was told of the last loss.
     saw_last_loss: bool,
     stall: Stall,
+    factory: Arc<CubicFactory>,
+    mtu: u16,
     /// The number of the latest packet.
     last_packet: u64,
     /// The number of the last packet before the end of the latest stall.
     stalled_upto: Option<u64>,
+    /// The same for the latest stall that has lost packets.
+    restarted_after: Option<u64>,
 }
 
 impl ControllerFactory for CubicFactory {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
-        let mut config = CubicConfig::default();
-        config.initial_window(self.initial_window);
-        Box::new(Cubic {
-            inner: Arc::new(config).build(now, current_mtu),
-            limit: BurstLimit::new(now),
-            filter: self.filters_loss.then(|| LossFilter::new(now)),
-            saw_last_loss: false,
-            stall: Stall::new(now),
-            last_packet: 0,
-            stalled_upto: None,
-        })
+        Box::new(Cubic::new(self, now, current_mtu))
     }
 }
 
 impl Cubic {
-    fn precedes_end_of_stall(&self, packet: u64) -> bool {
+    fn new(factory: Arc<CubicFactory>, now: Instant, mtu: u16) -> Self {
+        let mut config = CubicConfig::default();
+        config.initial_window(factory.initial_window);
+        Self {
+            inner: Arc::new(config).build(now, mtu),
+            limit: BurstLimit::new(now),
+            filter: factory.filters_loss.then(|| LossFilter::new(now)),
+            saw_last_loss: false,
+            stall: Stall::new(now),
+            factory,
+            mtu,
+            last_packet: 0,
+            stalled_upto: None,
+            restarted_after: None,
+        }
+    }
+
+    fn restart(&mut self, now: Instant) {
+        *self = Self {
+            stall: self.stall.clone(),
+            last_packet: self.last_packet,
+            stalled_upto: self.stalled_upto,
+            restarted_after: self.stalled_upto,
+            ..Self::new(self.factory.clone(), now, self.mtu)
+        };
+        self.limit.on_mtu_update(self.mtu);
+    }
+
+    fn predates_restart(&self, packet: u64) -> bool {
+        Some(packet) <= self.restarted_after
+    }
+
+    fn predates_end_of_stall(&self, packet: u64) -> bool {
         Some(packet) <= self.stalled_upto
     }
 }
@@ -87,8 +114,11 @@ impl Controller for Cubic {
         app_limited: bool,
         rtt: &RttEstimator,
     ) {
-        self.limit.on_ack(now, sent, bytes, rtt.min());
         self.stall.on_ack(sent);
+        if self.predates_restart(packet) {
+            return;
+        }
+        self.limit.on_ack(now, sent, bytes, rtt.min());
         if let Some(filter) = &mut self.filter {
             filter.on_ack(now, now.saturating_duration_since(sent));
         }
@@ -103,7 +133,7 @@ impl Controller for Cubic {
     }
 
     fn on_packet_lost(&mut self, bytes: u16, packet: u64, _: Instant) {
-        if self.precedes_end_of_stall(packet) {
+        if self.predates_end_of_stall(packet) {
             return;
         }
         // A packet with only acks has the size 0. QUIC reports its loss but never its delivery, so
@@ -124,7 +154,10 @@ impl Controller for Cubic {
         lost_bytes: u64,
         last_lost: u64,
     ) {
-        if !is_ecn && self.precedes_end_of_stall(last_lost) {
+        if !is_ecn && self.predates_end_of_stall(last_lost) {
+            if !self.predates_restart(last_lost) {
+                self.restart(now);
+            }
             self.saw_last_loss = false;
             return;
         }
@@ -145,6 +178,7 @@ impl Controller for Cubic {
     }
 
     fn on_mtu_update(&mut self, mtu: u16) {
+        self.mtu = mtu;
         self.limit.on_mtu_update(mtu);
         self.inner.on_mtu_update(mtu);
     }
@@ -165,6 +199,7 @@ impl Controller for Cubic {
         Box::new(Self {
             inner: self.inner.clone_box(),
             stall: self.stall.clone(),
+            factory: self.factory.clone(),
             ..*self
         })
     }
@@ -208,7 +243,7 @@ mod tests {
                 .downcast::<Cubic>()
                 .unwrap();
             if let Some(filter) = &mut cubic.filter {
-                filter.on_ack(now, std::time::Duration::from_millis(50));
+                filter.on_ack(now, Duration::from_millis(50));
             }
             cubic.on_packet_lost(1_200, 1, now);
             cubic.on_congestion_event(now, now, is_persistent, is_ecn, 1_200, 1);
@@ -238,22 +273,26 @@ mod tests {
     #[test]
     fn a_paused_receiver_costs_no_window() {
         let (cubic, _) = after_a_delay(Duration::from_secs(2));
-        assert!(cubic.precedes_end_of_stall(2));
+        assert!(cubic.predates_end_of_stall(2));
         assert_eq!(cubic.window(), WINDOW);
     }
 
     #[test]
-    fn only_the_losses_of_an_outage_leave_the_window() {
+    fn only_the_losses_of_an_outage_leave_a_new_paths_windows() {
         for (millis, is_outage) in [(200, false), (2_000, true)] {
             let delay = Duration::from_millis(millis);
             let (mut cubic, now) = after_a_delay(delay);
             cubic.on_congestion_event(now, now - delay, true, false, 1_200, 2);
-            assert_eq!(cubic.window() == WINDOW, is_outage);
+            assert_eq!(cubic.metrics().congestion_window == WINDOW, is_outage);
+            let first_burst = BurstLimit::new(now).window();
+            assert_eq!(cubic.limit.window() == first_burst, is_outage);
 
+            // Neither a later loss nor a late report of the outage's starts the path again.
             let later = now + Duration::from_millis(100);
             cubic.on_packet_sent(later, 1_200, 3);
             cubic.on_congestion_event(later, later, false, false, 1_200, 3);
-            assert!(cubic.window() < WINDOW);
+            cubic.on_congestion_event(later, now - delay, false, false, 1_200, 2);
+            assert!(cubic.metrics().congestion_window < WINDOW);
         }
     }
 
@@ -266,7 +305,7 @@ mod tests {
                 .downcast::<Cubic>()
                 .unwrap();
             let filter = cubic.filter.as_mut().unwrap();
-            filter.on_ack(now, std::time::Duration::from_millis(50));
+            filter.on_ack(now, Duration::from_millis(50));
             for packet in 0..100 {
                 cubic.on_packet_lost(bytes, packet, now);
             }
