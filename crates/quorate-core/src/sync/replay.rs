@@ -19,6 +19,10 @@
 //! for some bytes in vain, the replay gives up. Wrong pieces do not show who sent them, so the
 //! replay then fetches only whole blocks.
 //!
+//! Giving up asks the leader to send the entries itself, and discards the answers that are on their
+//! way. A peer that hears no leader is probably cut off, so it does not give up, and its last
+//! source has the whole `fetch_timeout` once the leader is heard again.
+//!
 //! An [outage](Sources::note_pause) of this peer's own link delays the answers of all sources, so
 //! those answers measure nothing.
 //!
@@ -78,6 +82,8 @@ pub(crate) struct Replay {
     later_bytes: Option<u64>,
     /// The mean size of the entries in the latest answer.
     entry_bytes: Option<u64>,
+    /// Since when this peer has had a leader; `Time::NEVER` while it has none.
+    has_leader_since: Time,
     wake_at: Time,
 }
 
@@ -94,6 +100,7 @@ impl Replay {
             target: raft.leader_commit(),
             later_bytes: None,
             entry_bytes: None,
+            has_leader_since: Time(0),
             wake_at: Time::NEVER,
         }
     }
@@ -129,6 +136,10 @@ impl Replay {
         out: &mut Outbox,
     ) {
         self.wake_at = Time::NEVER;
+        self.has_leader_since = match raft.leader() {
+            Some(_) => self.has_leader_since.min(now),
+            None => Time::NEVER,
+        };
         self.note_blocks(raft);
         // The leader's entries have priority on the link, so any source would seem slow.
         if self.blocks.is_empty() || raft.awaits_direct_entries() {
@@ -140,6 +151,9 @@ impl Replay {
         while let Some((place, part)) = self.first_unasked() {
             let append = self.blocks[place].delegation.append;
             if self.untried(&self.blocks[place], part).next().is_none() {
+                if raft.leader().is_none() {
+                    break;
+                }
                 out.mark("referral.provider_out_of_reach");
                 raft.give_up_delegations(append.last, out);
                 return self.note_blocks(raft);
@@ -228,7 +242,7 @@ impl Replay {
             return now;
         };
         let silent_since = fetch.asked.max(source.heard);
-        let mut due = silent_since.after(fetch_timeout);
+        let mut due = source.due(fetch.asked, self.has_leader_since, fetch_timeout);
         let others = self.untried(block, fetch.part);
         for (member, other) in others.filter(|(_, other)| other.is_open(now)) {
             due = due.min(silent_since.after(source.target() * 4));

@@ -346,7 +346,10 @@ impl Fetch {
     /// Returns when the answer is overdue.
     fn due(&self, sources: &Sources, fetch_timeout: Duration) -> Time {
         let source = sources.get(self.from);
-        source.map_or(self.asked, |it| it.due(self.asked, fetch_timeout))
+        // The provider's entries have priority on the link.
+        source.map_or(self.asked, |source| {
+            source.due(self.asked, source.sent_entries, fetch_timeout)
+        })
     }
 }
 

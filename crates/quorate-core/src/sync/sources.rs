@@ -37,8 +37,8 @@ const LEAST_BYTES: u64 = 8 << 10;
 /// provider that was slow is tried again.
 const FORGOTTEN_AFTER: u64 = 8;
 
-/// The most fetch timeouts for which a provider's entries excuse its missing chunks. Entries have
-/// priority on the link, but a lost request looks the same.
+/// The most fetch timeouts for which a provider's silence is excused, because a lost request looks
+/// the same as one that waits.
 const EXCUSED_TIMEOUTS: u32 = 3;
 
 /// The bytes after which an idle connection has left its slow start, as far as one fetch needs.
@@ -433,12 +433,12 @@ impl Source {
         cost.saturating_sub(forgotten)
     }
 
-    /// Returns when a fetch that was sent at `asked` times out.
-    pub(super) fn due(&self, asked: Time, fetch_timeout: Duration) -> Time {
+    /// Returns when a fetch that was sent at `asked` times out, if something else explains the
+    /// provider's silence up to `explained`.
+    pub(super) fn due(&self, asked: Time, explained: Time, fetch_timeout: Duration) -> Time {
         let silent_since = asked.max(self.heard);
         let excused = silent_since.after(fetch_timeout.saturating_mul(EXCUSED_TIMEOUTS));
-        let since = self.sent_entries.clamp(silent_since, excused);
-        since.after(fetch_timeout)
+        explained.clamp(silent_since, excused).after(fetch_timeout)
     }
 
     /// Returns the end of the current backoff, if any.

@@ -224,6 +224,42 @@ fn a_source_that_has_paused_relieves_a_thin_leader_again() {
 
 #[test]
 #[ignore = "slow"]
+fn a_replay_goes_on_after_an_outage_that_outlasts_the_fetch_timeout() {
+    const DOWNLINK: u64 = 750_000;
+    let gap = u64::from(6 * MB);
+    for outage in [5_200, 6_000, 7_000].map(Duration::from_millis) {
+        let mut group = Group::new(1);
+        group.miss(6 * MB, 20_000);
+        (group.world).set_bandwidth(group.late, Some(FAST), Some(DOWNLINK));
+        let before = group.world.traffic(group.late).1;
+        group.world.start(group.late);
+        wait(&mut group.world, 10, "half of the entries", |world| {
+            world.traffic(group.late).1 > before + gap / 2
+        });
+        let ways = group.world.ways_of(group.late);
+        group.world.cut(&ways);
+        group.world.run_for(outage);
+        let sent_before = group.world.traffic(group.leader).0;
+        let received_before = group.world.traffic(group.late).1;
+        group.world.mend(&ways);
+        // The transport's own backoff comes first.
+        wait(&mut group.world, 10, "retransmission", |world| {
+            world.traffic(group.late).1 > received_before + 50_000
+        });
+        let took = group.catch_up();
+
+        let marks = group.world.marks();
+        assert!(marks.contains_key("raft.campaign_lost_to_a_leader"));
+        assert!(!marks.contains_key("referral.provider_out_of_reach"));
+        let needed = Duration::from_millis(gap / 2 * 1_000 / DOWNLINK);
+        assert!(took < needed * 4 / 3, "{outage:?}: {took:?}");
+        let sent = group.world.traffic(group.leader).0 - sent_before;
+        assert!(sent < gap / 4, "{outage:?}: {sent}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn wrong_pieces_are_fetched_again_and_their_sender_is_reported() {
     for seed in 0..4 {
         let mut group = Group::new(seed);
