@@ -6,7 +6,8 @@
 //! use the larger one.
 //!
 //! An estimate rises at once and falls only after [`HOLD`], so that the timeouts still fit when the
-//! next burst of writes fills the queue again.
+//! next burst of writes fills the queue again. A link's first samples include the time of its
+//! handshake, which does not come again. So no sample is held for longer than the link has existed.
 
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ const HOLD: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Hash, Debug, Default)]
 pub(crate) struct RoundTrip {
     local: Duration,
+    first_sampled: Option<Time>,
     /// When `local` may fall.
     held_until: Time,
     /// The last value of `local` that was sent to the other side.
@@ -53,8 +55,9 @@ impl RoundTrip {
         if sample > self.local + self.local / 4 || (much_lower && now >= self.held_until) {
             self.local = sample;
         }
+        let age = now.since(*self.first_sampled.get_or_insert(now));
         if !sample.is_zero() && sample >= self.local / 2 {
-            self.held_until = now.after(HOLD);
+            self.held_until = now.after(HOLD.min(age));
         }
     }
 }
@@ -190,10 +193,19 @@ mod tests {
             link.get()
         };
         assert_eq!(sample(0, 9), ms(0));
-        assert_eq!(sample(100, 200), ms(200));
-        assert_eq!(sample(200, 240), ms(200));
-        assert_eq!(sample(10_100, 20), ms(200));
-        assert_eq!(sample(10_200, 20), ms(20));
-        assert_eq!(sample(10_300, 60_000), limits::ROUND_TRIP);
+        assert_eq!(sample(20_100, 200), ms(200));
+        assert_eq!(sample(20_200, 240), ms(200));
+        assert_eq!(sample(30_100, 20), ms(200));
+        assert_eq!(sample(30_200, 20), ms(20));
+        assert_eq!(sample(30_300, 60_000), limits::ROUND_TRIP);
+    }
+
+    #[test]
+    fn a_slow_handshake_is_not_held() {
+        let (mut link, ms) = (RoundTrip::default(), Duration::from_millis);
+        for (at, sample, estimate) in [(0, 30, 30), (100, 16, 30), (150, 1, 30), (200, 1, 0)] {
+            link.sample(Time(0).after(ms(at)), ms(sample));
+            assert_eq!(link.get(), ms(estimate), "at {at} ms");
+        }
     }
 }
