@@ -9,7 +9,7 @@ use quorate_tests::{Request, Up, World, settles};
 use serde_json::{Value, json};
 
 use crate::compatibility::{
-    fixture, for_each_release,
+    fixture,
     program::{Program, export, succeed},
 };
 
@@ -21,11 +21,13 @@ const NAMES: [&str; 9] = ["a1", "a2", "a3", "b1", "b2", "b3", "c1", "c2", "c3"];
 #[test]
 #[ignore = "slow"]
 fn a_released_group_keeps_its_voters_and_promotes_a_relayed_learner() {
-    for_each_release(fixture::archives(FIXTURE, "0.1.3"), |archive| {
+    // The handshakes of nine peers keep two cores busy, so the releases take turns.
+    for archive in fixture::archives(FIXTURE, "0.1.3") {
+        println!("{}", archive.display());
         let world = World::new();
         fixture::unpack(&archive, &world.home());
         read_back_and_write(&world);
-    });
+    }
 }
 
 /// This test is also the generator of the fixture.
