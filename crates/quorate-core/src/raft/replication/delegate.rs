@@ -33,6 +33,7 @@
 //! | no provider is left | the follower rejects, and the leader sends the gap itself |
 //! | the follower cannot store entries | the window times out, and the leader probes |
 //! | the follower is silent | the delegations wait for it, for up to a snapshot TTL |
+//! | the leader is silent | the follower completes the pending delegations |
 //! | the leader or the link to it changes | pending delegations are dropped |
 //!
 //! A released follower asks only the named provider, and gets the rest of the gap from the leader
@@ -345,11 +346,15 @@ impl Raft {
     }
 
     /// Appends the delegated entries that continue the log, as far as the disk has room.
+    ///
+    /// The leader may have been silent since it delegated them. They are then like a delayed
+    /// AppendEntries, which is valid until the term ends.
     pub(super) fn append_delegated(&mut self, out: &mut Outbox) {
         while self.has_delegations()
             && self.takes_entries()
-            && let Some(leader) = self.leader()
+            && let Some(leader) = self.stream.leader()
             && let Some(mut first) = self.delegations.open.first_entry()
+            && first.get().0.append.term == self.hard_state.term()
             && *first.key() <= self.stream.matched()
             && let Some(entries) = first.get_mut().1.take()
         {

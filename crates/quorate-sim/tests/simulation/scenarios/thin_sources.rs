@@ -258,6 +258,60 @@ fn a_replay_goes_on_after_an_outage_that_outlasts_the_fetch_timeout() {
     }
 }
 
+/// Returns the time and the bytes of a return of 12 MB at 1 MB/s. After the first megabyte, the
+/// path to the leader fails for `outage`, and then works for `pause`, again and again.
+fn without_leader(value: u32, outage: Duration, pause: Duration) -> (Duration, u64) {
+    const LOOK: Duration = Duration::from_millis(100);
+    let mut group = Group::new(1);
+    group.miss(12 * MB, value);
+    let Group {
+        mut world,
+        leader,
+        late,
+        ..
+    } = group;
+    world.set_bandwidth(late, Some(FAST), Some(1_000_000));
+    let wanted = world.view(leader).expect("it runs").commit;
+    let (began, before) = (world.now(), world.traffic(late).1);
+    world.start(late);
+    wait(&mut world, 10, "first entries", |world| {
+        world.traffic(late).1 > before + 1_000_000
+    });
+    let ways = [(leader, late), (late, leader)];
+    let looks = |time: Duration| time.div_duration_f64(LOOK).round() as u32;
+    for look in 0..2_000 {
+        let phase = look % looks(outage + pause);
+        if phase == 0 {
+            world.cut(&ways);
+        } else if phase == looks(outage) {
+            world.mend(&ways);
+        }
+        world.run_for(LOOK);
+        if world.view(late).expect("it runs").applied.index >= wanted {
+            break;
+        }
+    }
+    assert_no_violation(&world);
+    assert_eq!(restores(&world, late), 0);
+    (world.now() - began, world.traffic(late).1 - before)
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replay_keeps_what_arrives_while_the_leader_is_unreachable() {
+    for value in [20_000, 380_000] {
+        for (outage, pause) in [(3_000, 1_500), (7_000, 1_500), (15_000, 5_000)] {
+            let [outage, pause] = [outage, pause].map(Duration::from_millis);
+            let (took, received) = without_leader(value, outage, pause);
+            let case = format!("values of {value}, outages of {outage:?}");
+            assert!(received < 13_500_000, "{case}: {received}");
+            // A replay would take this long if it used its link only while it heard the leader.
+            let idling = (outage + pause).mul_f64(12.0 / pause.as_secs_f64());
+            assert!(took < idling, "{case}: {took:?}");
+        }
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn wrong_pieces_are_fetched_again_and_their_sender_is_reported() {
