@@ -48,6 +48,10 @@ const MARKS: &[(&str, &str)] = &[
     ),
     // No mark is specific to this one. The last test shows that it still meets its bug.
     ("quorum-of-two", "event: leader changed"),
+    (
+        "stuck-voter-replaced-at-the-heal",
+        "liveness: too many to stay broken",
+    ),
 ];
 
 #[test]

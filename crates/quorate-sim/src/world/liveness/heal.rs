@@ -8,7 +8,7 @@
 //!   configuration in every log that has all committed entries.
 //! - One fit voter has the state, or a log from which to build it.
 //! - Both remain true if the leader promotes learners that are broken or out of space, also in
-//!   place of a voter that has only just returned. The leader cannot know about either.
+//!   place of a voter that was absent or stuck until just now. The leader cannot know about either.
 //!
 //! Every committed entry is then in a fit voter's log, and one fit voter can win an election.
 //!
@@ -18,7 +18,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::{Bootstrap, Configuration, Genesis, GenesisId, Member, Role};
+use quorate_core::{
+    Bootstrap, Configuration, Genesis, GenesisId, GroupView, Member, Role, unstable::stuck_members,
+};
 
 use crate::{
     scenario::{
@@ -31,6 +33,14 @@ use crate::{
 
 /// The latency of a disk that stays slow.
 const SLOW: DurationRange = DurationRange::micros(200_000, 2_000_000);
+
+/// Returns true if a leader finds `member` stuck, or may do so at its next look.
+fn may_be_stuck(leader: &GroupView<'_>, member: Member) -> bool {
+    let progress = leader.members().into_iter().find(|it| it.member == member);
+    let matched = progress.and_then(|it| Some(it.followed?.matched));
+    matched.is_some_and(|matched| matched < leader.commit)
+        || (stuck_members(leader).iter()).any(|(peer, _)| *peer == member.peer)
+}
 
 impl World {
     /// Ends all faults, and starts every peer that is down.
@@ -150,8 +160,8 @@ impl World {
         !grows || self.broken_learners(committed, healed) == 0 || fit > (voters.len() + enter) / 2
     }
 
-    /// Returns true if the fit voters remain a quorum after a leader has replaced long-absent, just
-    /// healed voters with broken learners.
+    /// Returns true if the fit voters remain a quorum after a leader has replaced just healed
+    /// voters, which were long absent or stuck, with broken learners.
     fn outlives_replacement(
         &self,
         committed: &Configuration,
@@ -160,7 +170,9 @@ impl World {
     ) -> bool {
         let missed_by = |leader: usize| -> Option<usize> {
             let heard = self.heard_by(leader)?;
-            let missed = fit.iter().filter(|member| !heard.contains(member));
+            let view = self.view(leader)?;
+            let is_missed = |one: &&Member| !heard.contains(one) || may_be_stuck(&view, **one);
+            let missed = fit.iter().filter(is_missed);
             let missed = missed.filter(|one| committed.is_voter(**one)).count();
             // A leader that cannot receive leads for a moment, and sees every voter as absent.
             Some(missed + usize::from(!healed.contains(&leader)))
