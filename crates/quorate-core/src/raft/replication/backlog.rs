@@ -4,6 +4,10 @@
 //! The leader chooses when it has found where the two logs part, and again at each ack of a replay.
 //! The follower keeps the entries that have arrived. Uncommitted entries never count, because no
 //! state contains them.
+//!
+//! The replay's rate also gives its *lookahead*: the entries that are delegated whatever the
+//! stream's window is. That window follows the leader's link and starts small on each new one, but
+//! a follower with hashes can go on fetching from other members while that link is down.
 
 use std::time::Duration;
 
@@ -12,6 +16,7 @@ use crate::{
     catch_up::{Difference, Way},
     cursor::Index,
     id::Member,
+    limits,
     outage::OutageTimer,
     outbox::Outbox,
     profile::GroupProfile,
@@ -27,6 +32,13 @@ const INTERRUPTION: Duration = Duration::from_millis(500);
 
 /// The entries that a follower receives at once, however thin its link is.
 const ARRIVING_ENTRIES: u64 = 2;
+
+/// The outage of the leader's link that a replay outlasts without a pause, if its rate is steady.
+const COVERED_OUTAGE: Duration = Duration::from_secs(8);
+
+/// The age from which a replay has a lookahead. That takes larger appends, and the choice needs the
+/// frequent acks of small ones at first.
+const LOOKAHEAD_START: Duration = Duration::from_millis(500);
 
 /// The age at which an estimate of a difference is renewed.
 const ESTIMATE_AGE: Duration = Duration::from_millis(250);
@@ -65,8 +77,9 @@ enum Stage {
 struct Replay {
     matched: Index,
     since: Time,
-    /// The bytes that were acknowledged since then.
+    /// The bytes that were acknowledged since then, up to the ack at `acked_at`.
     bytes: u64,
+    acked_at: Time,
     /// The time and the bytes of the first ack, which may have waited for disks and for links.
     first: Option<(Time, u64)>,
     /// The largest gap so far, and when it was reached.
@@ -107,6 +120,19 @@ impl Backlog {
     /// Returns the first index that the replay still needs.
     pub(super) fn needs(&self) -> Option<Index> {
         self.replay.map(|replay| replay.matched.next())
+    }
+
+    /// Returns the bytes that the replay fetches in [`COVERED_OUTAGE`], at its average rate.
+    pub(super) fn lookahead(&self) -> usize {
+        let Some(replay) = self.replay else {
+            return 0;
+        };
+        let took = replay.acked_at.since(replay.since);
+        if took < LOOKAHEAD_START {
+            return 0;
+        }
+        let bytes = u128::from(replay.bytes) * COVERED_OUTAGE.as_millis() / took.as_millis();
+        bytes.min(limits::INFLIGHT_BYTES as u128) as usize
     }
 
     /// Records that the follower is getting closer, which postpones [`Self::expire`].
@@ -179,11 +205,13 @@ impl Raft {
                 matched,
                 since: now,
                 bytes: 0,
+                acked_at: now,
                 first: None,
                 peak: (0, now),
             });
             replay.bytes += evicted.bytes_between(&self.log, replay.matched, matched);
             replay.matched = matched;
+            replay.acked_at = now;
             if replay.bytes > 0 {
                 replay.first.get_or_insert((now, replay.bytes));
             }

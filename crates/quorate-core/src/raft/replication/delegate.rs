@@ -185,7 +185,7 @@ impl Raft {
     ) -> Option<(DelegatedAppend, DelegatedSizes)> {
         let progress = self.role.progress(member)?;
         let (before, upto) = (progress.next().previous(), progress.to_delegate()?);
-        let bytes = (self.profile.batch_bytes as usize).min(progress.backlog_append());
+        let bytes = (self.profile.batch_bytes as usize).min(progress.delegated_append());
         let provider = self.next_provider(member, before, providers);
         let Some((provider, term)) = provider.zip(self.stored_term_at(before)) else {
             self.role.progress_mut(member)?.stop_delegating();

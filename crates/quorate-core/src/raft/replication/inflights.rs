@@ -18,7 +18,8 @@
 //!
 //! **Hashes** are different. A follower fetches their entries within a window of its own, which
 //! alone bounds the link's queue, and which runs empty unless hashes wait at the follower. Their
-//! delay therefore halves this window only above a fixed *lead*.
+//! delay therefore halves this window only above a fixed *lead*. The hashes of a replay's
+//! [lookahead](super::backlog) lie beyond the window and are meant to wait, so they never halve it.
 //!
 //! **Timeout.** The timeout is twice the longest recent pause between two responses, and doubles
 //! each time it expires. A fixed timeout would queue every window several times on a link that
@@ -92,6 +93,7 @@ struct Inflight {
     sent: Option<Time>,
     /// The time within which a hash should be acknowledged, or `None` for entries.
     lead: Option<Duration>,
+    is_beyond_window: bool,
 }
 
 impl Inflights {
@@ -214,6 +216,7 @@ impl Inflights {
             bytes,
             sent,
             lead: None,
+            is_beyond_window: false,
         });
         self.bytes += bytes;
         self.waiting_since.get_or_insert(now);
@@ -225,9 +228,11 @@ impl Inflights {
 
     /// Like [`Self::sent`], for the hash of entries that the follower fetches in its own window.
     pub(crate) fn sent_hash(&mut self, last: Index, bytes: usize, now: Time, least: Duration) {
+        let is_beyond_window = !self.has_room_for_hashes();
         self.sent(last, bytes, now, least);
         if let Some(flight) = self.flights.back_mut() {
             flight.lead = Some(least * LEAD_TIMEOUTS);
+            flight.is_beyond_window = is_beyond_window;
         }
     }
 
@@ -323,7 +328,7 @@ impl Inflights {
             }
             None => self.queueing_delay(took, now) <= least / 2,
         };
-        if newest.last <= self.judged {
+        if newest.last <= self.judged || (newest.is_beyond_window && !is_quick) {
             return;
         }
         if is_quick {

@@ -609,7 +609,9 @@ impl Progress {
     pub(crate) fn to_delegate(&self) -> Option<Index> {
         // Large entries from several providers would share the link, and be lost together.
         let room = if self.replays.fetches {
-            self.inflights.has_room_for_hashes() && self.in_flight().0 < limits::REPLAY_APPENDS
+            let (appends, bytes) = self.in_flight();
+            let is_short = self.inflights.has_room_for_hashes() || bytes < self.lookahead();
+            is_short && appends < limits::REPLAY_APPENDS
         } else {
             !self.inflights.is_full() && self.in_flight().0 < limits::DELEGATED_APPENDS
         };
@@ -617,6 +619,19 @@ impl Progress {
             Mode::Delegate(upto) if room && self.next <= upto => Some(upto),
             _ => None,
         }
+    }
+
+    /// Returns how many bytes of entries the next delegated append may have.
+    pub(super) fn delegated_append(&self) -> usize {
+        let share = self.lookahead() / limits::REPLAY_APPENDS;
+        self.backlog_append().max(share)
+    }
+
+    /// Returns the [`Backlog::lookahead`]. A released follower has none, because it fetches all
+    /// delegated entries at once.
+    fn lookahead(&self) -> usize {
+        let backlog = self.backlog.as_ref().filter(|_| self.replays.fetches);
+        backlog.map_or(0, Backlog::lookahead)
     }
 
     /// Returns true if the follower fetches delegated entries with timeouts of its own.

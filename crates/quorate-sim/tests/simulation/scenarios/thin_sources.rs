@@ -298,16 +298,15 @@ fn without_leader(value: u32, outage: Duration, pause: Duration) -> (Duration, u
 
 #[test]
 #[ignore = "slow"]
-fn a_replay_keeps_what_arrives_while_the_leader_is_unreachable() {
+fn a_replay_goes_on_while_the_leader_is_unreachable() {
     for value in [20_000, 380_000] {
-        for (outage, pause) in [(3_000, 1_500), (7_000, 1_500), (15_000, 5_000)] {
+        for (outage, pause) in [(3_000, 1_500), (7_000, 1_500), (8_000, 100_000)] {
             let [outage, pause] = [outage, pause].map(Duration::from_millis);
             let (took, received) = without_leader(value, outage, pause);
             let case = format!("values of {value}, outages of {outage:?}");
-            assert!(received < 13_500_000, "{case}: {received}");
-            // A replay would take this long if it used its link only while it heard the leader.
-            let idling = (outage + pause).mul_f64(12.0 / pause.as_secs_f64());
-            assert!(took < idling, "{case}: {took:?}");
+            assert!(received < 15_000_000, "{case}: {received}");
+            // A restore needs no leader, and takes 13 s. The rule allows half more, and 1 MiB.
+            assert!(took < Duration::from_millis(20_500), "{case}: {took:?}");
         }
     }
 }
