@@ -131,8 +131,11 @@ pub const DELEGATED_APPENDS: usize = 8;
 /// rate limit.
 pub const REPLAYED_BYTES: usize = DELEGATED_APPENDS * APPEND_BYTES;
 
-/// Like [`DELEGATED_APPENDS`], for a follower that chooses its providers: enough for a full window.
+/// Delegated appends that a follower fetches at once if it chooses its providers: a full window.
 pub(crate) const REPLAY_APPENDS: usize = INFLIGHT_BYTES / APPEND_BYTES;
+
+/// Delegated appends whose hashes such a follower holds: two minutes of a replay, or 128 MiB.
+pub(crate) const REPLAY_HASHES: usize = INFLIGHT_FRAMES;
 
 /// Requests for entries that wait at one provider, for its disk or its rate limits.
 pub(crate) const REPLAY_REQUESTS: usize = 8 * REPLAY_APPENDS;

@@ -367,6 +367,7 @@ impl Raft {
         in_part("health-state", self.check_local_state())?;
         in_part("election-state", self.check_election())?;
         in_part("stream-state", self.check_stream())?;
+        in_part("stream-state", self.delegations.check_invariants())?;
         in_part("leader-state", self.check_leader())?;
         in_part("progress-state", self.check_progress())?;
         in_part("takeover-state", self.takeover.check_invariants())?;

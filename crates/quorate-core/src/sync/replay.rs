@@ -67,7 +67,7 @@ const FIRST_FETCH: u64 = 8 << 10;
 pub(crate) struct Replay {
     id: SessionId,
     sources: Sources,
-    /// The blocks that Raft waits for, in order.
+    /// The next blocks that Raft waits for, in order.
     blocks: Vec<Block>,
     /// Begun blocks whose delegation has ended with its link. A thin link that keeps failing
     /// delivers a large entry only if the pieces add up.
@@ -78,7 +78,7 @@ pub(crate) struct Replay {
     /// The last index that the rate limit covers.
     limited_upto: Index,
     target: Index,
-    /// The bytes of the entries after the newest block, if the leader has stated them.
+    /// The bytes of the entries after the newest delegated ones, if the leader has stated them.
     later_bytes: Option<u64>,
     /// The mean size of the entries in the latest answer.
     entry_bytes: Option<u64>,
@@ -110,7 +110,7 @@ impl Replay {
     }
 
     pub(crate) fn view(&self, raft: &Raft) -> ReplayView {
-        let wanted: u64 = self.blocks.iter().filter_map(Block::size).sum();
+        let wanted = raft.missing_delegated_bytes();
         ReplayView {
             missing_bytes: self.later_bytes.map(|later| later.saturating_add(wanted)),
             ..ReplayView::new(self.id, raft.commit(), self.target)
@@ -185,9 +185,9 @@ impl Replay {
                 None => Block::new(*delegation),
             };
             self.blocks.push(block);
-            self.target = raft.leader_commit().max(delegation.append.last.index);
         }
         if let Some(newest) = raft.newest_delegation() {
+            self.target = raft.leader_commit().max(newest.append.last.index);
             self.later_bytes = newest.sizes.map(|sizes| sizes.later);
         }
         let is_ahead = |block: &Block| block.delegation.append.previous.index >= raft.commit();

@@ -7,7 +7,8 @@
 //!
 //! The replay's rate also gives its *lookahead*: the entries that are delegated whatever the
 //! stream's window is. That window follows the leader's link and starts small on each new one, but
-//! a follower with hashes can go on fetching from other members while that link is down.
+//! a follower with hashes can go on fetching from other members while that link is down. A restore
+//! needs no leader either, so the lookahead grows until it covers the gap that the replay began with.
 
 use std::time::Duration;
 
@@ -33,8 +34,12 @@ const INTERRUPTION: Duration = Duration::from_millis(500);
 /// The entries that a follower receives at once, however thin its link is.
 const ARRIVING_ENTRIES: u64 = 2;
 
-/// The outage of the leader's link that a replay outlasts without a pause, if its rate is steady.
-const COVERED_OUTAGE: Duration = Duration::from_secs(8);
+/// The time in which a replay fetches one append of its lookahead.
+const LOOKAHEAD_APPEND: Duration = Duration::from_millis(500);
+
+/// The time in which the lookahead grows by one append. Hashing a whole gap at once would delay the
+/// leader's writes, and a thin link that keeps failing would carry little but hashes.
+const LOOKAHEAD_STEP: Duration = Duration::from_millis(50);
 
 /// The age from which a replay has a lookahead. That takes larger appends, and the choice needs the
 /// frequent acks of small ones at first.
@@ -76,6 +81,10 @@ enum Stage {
 #[derive(Clone, Copy, Hash, Debug)]
 struct Replay {
     matched: Index,
+    /// The commit index when the replay began.
+    upto: Index,
+    /// When a probe was last answered. The follower has no hashes from before that.
+    probed_at: Time,
     since: Time,
     /// The bytes that were acknowledged since then, up to the ack at `acked_at`.
     bytes: u64,
@@ -86,6 +95,14 @@ struct Replay {
     peak: (u64, Time),
 }
 
+/// The appends that may be delegated to a follower in advance.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Lookahead {
+    pub(super) appends: usize,
+    /// The bytes of each.
+    pub(super) bytes: usize,
+}
+
 /// The leader's request to its driver for the estimate of a difference.
 #[derive(Clone, Copy, Hash, Debug, Default)]
 pub(super) struct WantedEstimate {
@@ -94,6 +111,32 @@ pub(super) struct WantedEstimate {
 }
 
 impl Replay {
+    fn new(now: Time, matched: Index, upto: Index) -> Self {
+        Self {
+            matched,
+            upto,
+            probed_at: now,
+            since: now,
+            bytes: 0,
+            acked_at: now,
+            first: None,
+            peak: (0, now),
+        }
+    }
+
+    /// Records an ack of `bytes` up to `matched`, which leaves `gap` bytes to replay.
+    fn on_ack(&mut self, now: Time, matched: Index, bytes: u64, gap: u64) {
+        self.bytes += bytes;
+        self.matched = matched;
+        self.acked_at = now;
+        if self.bytes > 0 {
+            self.first.get_or_insert((now, self.bytes));
+        }
+        if gap > self.peak.0 {
+            self.peak = (gap, now);
+        }
+    }
+
     fn measurement(&self, now: Time, arriving: u64) -> Replayed {
         let is_quick = |(at, _): &(Time, u64)| at.since(self.since) < BRIEF_LAG;
         let (since, before) = self.first.filter(is_quick).unwrap_or((self.since, 0));
@@ -122,17 +165,25 @@ impl Backlog {
         self.replay.map(|replay| replay.matched.next())
     }
 
-    /// Returns the bytes that the replay fetches in [`COVERED_OUTAGE`], at its average rate.
-    pub(super) fn lookahead(&self) -> usize {
-        let Some(replay) = self.replay else {
-            return 0;
-        };
+    /// Returns the lookahead of a stream that continues at `next`. It grows only if a member other
+    /// than the leader is a source, because the hashes are also what names new sources.
+    pub(super) fn lookahead(&self, next: Index, has_provider: bool) -> Option<Lookahead> {
+        let replay = self.replay?;
         let took = replay.acked_at.since(replay.since);
         if took < LOOKAHEAD_START {
-            return 0;
+            return None;
         }
-        let bytes = u128::from(replay.bytes) * COVERED_OUTAGE.as_millis() / took.as_millis();
-        bytes.min(limits::INFLIGHT_BYTES as u128) as usize
+        let bytes = u128::from(replay.bytes) * LOOKAHEAD_APPEND.as_millis() / took.as_millis();
+        let steps = if has_provider && next <= replay.upto {
+            replay.acked_at.since(replay.probed_at).as_millis() / LOOKAHEAD_STEP.as_millis()
+        } else {
+            0
+        };
+        let appends = limits::REPLAY_APPENDS as u128 + steps;
+        Some(Lookahead {
+            appends: appends.min(limits::REPLAY_HASHES as u128) as usize,
+            bytes: bytes.min(limits::APPEND_BYTES as u128) as usize,
+        })
     }
 
     /// Records that the follower is getting closer, which postpones [`Self::expire`].
@@ -201,24 +252,13 @@ impl Raft {
             backlog.replay = None;
             backlog.difference = None;
         } else if replays {
-            let replay = backlog.replay.get_or_insert(Replay {
-                matched,
-                since: now,
-                bytes: 0,
-                acked_at: now,
-                first: None,
-                peak: (0, now),
-            });
-            replay.bytes += evicted.bytes_between(&self.log, replay.matched, matched);
-            replay.matched = matched;
-            replay.acked_at = now;
-            if replay.bytes > 0 {
-                replay.first.get_or_insert((now, replay.bytes));
+            let replay = (backlog.replay).get_or_insert(Replay::new(now, matched, commit));
+            if was_probed {
+                replay.probed_at = now;
             }
+            let acked = evicted.bytes_between(&self.log, replay.matched, matched);
             let gap = evicted.bytes_between(&self.log, matched, commit);
-            if gap > replay.peak.0 {
-                replay.peak = (gap, now);
-            }
+            replay.on_ack(now, matched, acked, gap);
             self.want_estimate(now, member);
         }
     }

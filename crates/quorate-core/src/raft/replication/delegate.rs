@@ -50,6 +50,7 @@ use crate::{
     cursor::{Cursor, Index},
     entries::Entries,
     id::{Digest, Member},
+    invariant::{Checked, ensure},
     limits::{self, ENTRIES_FRAME},
     outbox::Outbox,
     raft::{Raft, assessment::Duty},
@@ -96,6 +97,12 @@ struct Provider {
     reads_disk: bool,
 }
 
+impl Delegation {
+    fn stated_bytes(&self) -> u64 {
+        self.sizes.map_or(0, |sizes| sizes.encoded)
+    }
+}
+
 impl Delegations {
     /// Drops the pending appends, because the stream has changed or a snapshot replaces them.
     #[inline]
@@ -103,6 +110,22 @@ impl Delegations {
         if !self.open.is_empty() {
             self.open.clear();
         }
+    }
+
+    /// Returns the bytes of the entries that have arrived, or of those that have not.
+    fn stated_bytes(&self, have_arrived: bool) -> u64 {
+        let open = self.open.values();
+        let chosen = open.filter(|(_, entries)| entries.is_some() == have_arrived);
+        chosen
+            .map(|(delegation, _)| delegation.stated_bytes())
+            .sum()
+    }
+
+    pub(in crate::raft) fn check_invariants(&self) -> Checked {
+        ensure(
+            self.stated_bytes(true) <= (limits::INFLIGHT_BYTES + ENTRIES_FRAME) as u64,
+            "at most a window of delegated entries waits in memory",
+        )
     }
 }
 
@@ -200,7 +223,7 @@ impl Raft {
         // A delegated append takes two round trips.
         let append_timeout = (self.append_timeout() + self.timeouts.round_trip_to(member)) * 2;
         let progress = self.role.progress_mut(member)?;
-        progress.note_provider(provider.member);
+        progress.note_provider((provider.member != self.me).then_some(provider.member));
         progress.sent(last.index, entries.bytes(), now, append_timeout);
         let (hash, encoded) = hash_and_size(previous, &entries);
         let append = DelegatedAppend {
@@ -271,7 +294,7 @@ impl Raft {
         }
         // After a timeout, the leader may cut the same entries differently.
         open.retain(|_, (earlier, _)| earlier.append.last.index <= previous.index);
-        if open.len() >= limits::REPLAY_APPENDS {
+        if open.len() >= limits::REPLAY_HASHES {
             return self.give_up_delegations(last, out);
         }
         open.insert(previous.index, (Delegation { append, sizes }, None));
@@ -293,10 +316,22 @@ impl Raft {
         Some(&self.delegations.open.last_key_value()?.1.0)
     }
 
-    /// Returns the delegated appends whose entries have not arrived, in order.
+    /// Returns the delegated appends to fetch now, in order. They are a window of the pending ones,
+    /// because entries that arrive early wait in memory.
     pub(crate) fn wanted_delegations(&self) -> impl Iterator<Item = &Delegation> {
-        let open = self.delegations.open.values();
-        open.filter_map(|(delegation, entries)| entries.is_none().then_some(delegation))
+        let mut room = limits::INFLIGHT_BYTES as u64;
+        let first = self.delegations.open.values().take(limits::REPLAY_APPENDS);
+        let window = first.take_while(move |(delegation, _)| {
+            let has_room = room > 0;
+            room = room.saturating_sub(delegation.stated_bytes());
+            has_room
+        });
+        window.filter_map(|(delegation, entries)| entries.is_none().then_some(delegation))
+    }
+
+    /// Returns the bytes of the delegated entries that have not arrived.
+    pub(crate) fn missing_delegated_bytes(&self) -> u64 {
+        self.delegations.stated_bytes(false)
     }
 
     /// Tells the leader if this follower is fetching the entries that continue its log. The fetch

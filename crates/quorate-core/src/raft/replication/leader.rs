@@ -289,7 +289,11 @@ impl Raft {
         let Some(leader) = self.role.leader() else {
             return (0, 0);
         };
-        let each = leader.followers.values().map(Progress::in_flight);
+        let each = leader.followers.values().map(|progress| {
+            let (appends, bytes) = progress.in_flight();
+            // Such a follower has got only hashes, and fetches their entries in a window of its own.
+            (appends, if progress.fetches_entries() { 0 } else { bytes })
+        });
         each.fold((0, 0), |most, one| (most.0.max(one.0), most.1.max(one.1)))
     }
 

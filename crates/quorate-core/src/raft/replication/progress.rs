@@ -29,7 +29,11 @@
 
 use std::time::Duration;
 
-use super::{append_entries::Ack, backlog::Backlog, inflights::Inflights};
+use super::{
+    append_entries::Ack,
+    backlog::{Backlog, Lookahead},
+    inflights::Inflights,
+};
 use crate::{
     cursor::{Cursor, Index},
     id::Member,
@@ -106,7 +110,7 @@ struct Replays {
     is_running: bool,
     /// The number of links in a row that have ended with such a gap.
     interrupted: u8,
-    /// The provider of the last delegated append.
+    /// The provider of the last delegated append, unless that was the leader.
     provider: Option<Member>,
 }
 
@@ -488,8 +492,8 @@ impl Progress {
         self.requested = last;
     }
 
-    pub(super) fn note_provider(&mut self, provider: Member) {
-        self.replays.provider = Some(provider);
+    pub(super) fn note_provider(&mut self, provider: Option<Member>) {
+        self.replays.provider = provider;
     }
 
     /// Handles an ack. Returns true if the ack shows that a restore has completed.
@@ -610,8 +614,9 @@ impl Progress {
         // Large entries from several providers would share the link, and be lost together.
         let room = if self.replays.fetches {
             let (appends, bytes) = self.in_flight();
-            let is_short = self.inflights.has_room_for_hashes() || bytes < self.lookahead();
-            is_short && appends < limits::REPLAY_APPENDS
+            let ahead = self.lookahead();
+            (self.inflights.has_room_for_hashes() && appends < limits::REPLAY_APPENDS)
+                || (bytes < ahead.appends * ahead.bytes && appends < ahead.appends)
         } else {
             !self.inflights.is_full() && self.in_flight().0 < limits::DELEGATED_APPENDS
         };
@@ -623,15 +628,16 @@ impl Progress {
 
     /// Returns how many bytes of entries the next delegated append may have.
     pub(super) fn delegated_append(&self) -> usize {
-        let share = self.lookahead() / limits::REPLAY_APPENDS;
-        self.backlog_append().max(share)
+        self.backlog_append().max(self.lookahead().bytes)
     }
 
     /// Returns the [`Backlog::lookahead`]. A released follower has none, because it fetches all
     /// delegated entries at once.
-    fn lookahead(&self) -> usize {
+    fn lookahead(&self) -> Lookahead {
         let backlog = self.backlog.as_ref().filter(|_| self.replays.fetches);
-        backlog.map_or(0, Backlog::lookahead)
+        let has_provider = self.replays.provider.is_some();
+        let ahead = backlog.and_then(|backlog| backlog.lookahead(self.next, has_provider));
+        ahead.unwrap_or_default()
     }
 
     /// Returns true if the follower fetches delegated entries with timeouts of its own.

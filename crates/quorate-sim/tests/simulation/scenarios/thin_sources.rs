@@ -258,12 +258,12 @@ fn a_replay_goes_on_after_an_outage_that_outlasts_the_fetch_timeout() {
     }
 }
 
-/// Returns the time and the bytes of a return of 12 MB at 1 MB/s. After the first megabyte, the
-/// path to the leader fails for `outage`, and then works for `pause`, again and again.
-fn without_leader(value: u32, outage: Duration, pause: Duration) -> (Duration, u64) {
+/// Returns the time and the bytes of a return of `missed` bytes at 1 MB/s. After a tenth of them,
+/// the path to the leader fails for `outage`, and then works for `pause`, again and again.
+fn without_leader(missed: u32, value: u32, outage: Duration, pause: Duration) -> (Duration, u64) {
     const LOOK: Duration = Duration::from_millis(100);
     let mut group = Group::new(1);
-    group.miss(12 * MB, value);
+    group.miss(missed, value);
     let Group {
         mut world,
         leader,
@@ -275,7 +275,7 @@ fn without_leader(value: u32, outage: Duration, pause: Duration) -> (Duration, u
     let (began, before) = (world.now(), world.traffic(late).1);
     world.start(late);
     wait(&mut world, 10, "first entries", |world| {
-        world.traffic(late).1 > before + 1_000_000
+        world.traffic(late).1 > before + u64::from(missed / 10)
     });
     let ways = [(leader, late), (late, leader)];
     let looks = |time: Duration| time.div_duration_f64(LOOK).round() as u32;
@@ -302,12 +302,23 @@ fn a_replay_goes_on_while_the_leader_is_unreachable() {
     for value in [20_000, 380_000] {
         for (outage, pause) in [(3_000, 1_500), (7_000, 1_500), (8_000, 100_000)] {
             let [outage, pause] = [outage, pause].map(Duration::from_millis);
-            let (took, received) = without_leader(value, outage, pause);
+            let (took, received) = without_leader(12 * MB, value, outage, pause);
             let case = format!("values of {value}, outages of {outage:?}");
             assert!(received < 15_000_000, "{case}: {received}");
             // A restore needs no leader, and takes 13 s. The rule allows half more, and 1 MiB.
             assert!(took < Duration::from_millis(20_500), "{case}: {took:?}");
         }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replay_ends_without_a_leader_that_is_lost_after_its_first_tenth() {
+    for value in [20_000, 380_000] {
+        let [outage, pause] = [60, 100].map(Duration::from_secs);
+        let (took, received) = without_leader(24 * MB, value, outage, pause);
+        assert!(received < 27_000_000, "values of {value}: {received}");
+        assert!(took.as_secs() < 28, "values of {value}: {took:?}");
     }
 }
 
