@@ -8,7 +8,7 @@
 //! The replay's rate also gives its *lookahead*: the entries that are delegated whatever the
 //! stream's window is. That window follows the leader's link and starts small on each new one, but
 //! a follower with hashes can go on fetching from other members while that link is down. A restore
-//! needs no leader either, so the lookahead grows until it covers the gap that the replay began with.
+//! needs no leader either, so the lookahead grows until it covers the replay's original gap.
 
 use std::time::Duration;
 

@@ -291,7 +291,7 @@ impl Raft {
         };
         let each = leader.followers.values().map(|progress| {
             let (appends, bytes) = progress.in_flight();
-            // Such a follower has got only hashes, and fetches their entries in a window of its own.
+            // Such a follower gets only hashes, and fetches their entries in its own window.
             (appends, if progress.fetches_entries() { 0 } else { bytes })
         });
         each.fold((0, 0), |most, one| (most.0.max(one.0), most.1.max(one.1)))
