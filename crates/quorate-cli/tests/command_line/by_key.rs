@@ -78,6 +78,39 @@ fn the_first_token_works_although_the_leader_dies_right_after_its_creation() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_command_waits_until_its_timeout_for_a_peer_that_is_out_of_contact() {
+    let (home, device) = (World::new(), World::new());
+    let peers = home.group(3);
+    let string = create(&home, &format!("--admin --http {}", peers[0].http));
+    peers[1..].iter().for_each(|peer| peer.signal("STOP"));
+    let put = |timeout| {
+        [
+            "put",
+            "k",
+            "v",
+            "--connect",
+            &string,
+            "--timeout-ms",
+            timeout,
+        ]
+    };
+    let is_declined = || {
+        let hasty = device.run(&put("1s"));
+        let says_so = hasty.err.contains("no contact with a leader");
+        says_so.then_some(()).ok_or(hasty.err)
+    };
+    settles("the peer is out of contact", is_declined);
+    let mut patient = Up::spawn(device.command(&put("60s")));
+    for _ in 0..2 {
+        settles("the peer stays out of contact", is_declined);
+    }
+    assert!(patient.is_running(), "{:?}", patient.lines());
+    peers[1..].iter().for_each(|peer| peer.signal("CONT"));
+    assert_eq!(patient.wait_end().code(), Some(0), "{:?}", patient.lines());
+}
+
+#[test]
 fn errors_do_not_repeat_the_connection_string() {
     let (home, device) = (World::new(), World::new());
     let directory = home.path("data");

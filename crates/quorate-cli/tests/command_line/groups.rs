@@ -58,6 +58,24 @@ fn a_write_waits_until_its_timeout_for_a_peer_that_is_still_joining() {
 
 #[test]
 #[ignore = "slow"]
+fn a_write_waits_until_its_timeout_for_a_quorum() {
+    let world = World::new();
+    let peers = world.group(3);
+    peers[1..].iter().for_each(|peer| peer.signal("STOP"));
+    let http = peers[0].http.to_string();
+    let put = |timeout| ["put", "k", "v", "--http", &http, "--timeout-ms", timeout];
+    let mut patient = Up::spawn(world.command(&put("60s")));
+    // The group's own request timeout is 5 s.
+    let began = std::time::Instant::now();
+    let hasty = world.run(&put("7s"));
+    hasty.fails(4, "nothing was changed", "quorate status");
+    assert!(began.elapsed().as_secs() >= 7);
+    peers[1..].iter().for_each(|peer| peer.signal("CONT"));
+    assert_eq!(patient.wait_end().code(), Some(0), "{:?}", patient.lines());
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_group_stays_available_after_a_voter_leaves() {
     let world = World::new();
     let mut peers = world.group(3);

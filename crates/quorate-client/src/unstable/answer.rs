@@ -112,6 +112,11 @@ impl Answer {
         ) && self.json::<ErrorBody>().is_ok()
     }
 
+    /// Returns true if the peer cannot tell whether the token is valid.
+    pub(super) fn is_out_of_contact(&self) -> bool {
+        self.is_error("out_of_contact")
+    }
+
     /// Returns true if the answer is the error with this code.
     pub fn is_error(&self, code: &str) -> bool {
         !self.status.is_success() && self.json::<ErrorBody>().is_ok_and(|it| it.error == code)

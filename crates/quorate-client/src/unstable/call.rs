@@ -3,6 +3,9 @@
 //! A read is repeated on another peer after any failure of the peer. A write is repeated only if it
 //! surely was not applied: no connection was made, or the peer answered 429 or 503. After any other
 //! failure, a write without an idempotency key has an unknown outcome.
+//!
+//! A peer without a leader holds an anonymous request until its timeout, but declines one whose
+//! token it cannot check. Such a request is therefore repeated until its timeout.
 
 use std::{
     fmt,
@@ -20,7 +23,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use quorate_api::{failure::Failure, text};
 use quorate_env::unstable::{self as env, Locked as _};
 use serde::Serialize;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::limits::{ANSWER_TIME, HOLD_MOST, LARGE_BODY};
 
@@ -28,6 +31,7 @@ use super::{
     answer::Answer,
     endpoint::{CallError, Endpoint},
     progress::Progress,
+    retries::Retries,
     selector::Notify,
     survey::Survey,
     writer::Numbers,
@@ -38,6 +42,8 @@ use super::{
 pub struct Peer {
     current: Mutex<Endpoint>,
     failover: Option<Failover>,
+    /// Whether the peer could not check the token when it was chosen.
+    was_out_of_contact: bool,
 }
 
 /// The peers to which a request may fail over.
@@ -139,8 +145,19 @@ impl fmt::Display for Peer {
 
 impl Peer {
     pub fn new(endpoint: Endpoint, failover: Option<Failover>) -> Self {
-        let current = Mutex::new(endpoint);
-        Self { current, failover }
+        Self {
+            current: Mutex::new(endpoint),
+            failover,
+            was_out_of_contact: false,
+        }
+    }
+
+    /// Returns a peer that has answered a request for its status with an error.
+    pub(super) fn after_refusal(endpoint: Endpoint, answer: &Answer) -> Self {
+        Self {
+            was_out_of_contact: answer.is_out_of_contact(),
+            ..Self::new(endpoint, None)
+        }
     }
 
     /// Sends a request and reads the whole response. Waits [`ANSWER_TIME`] longer than the peer may
@@ -163,10 +180,26 @@ impl Peer {
         &self,
         mut call: ApiRequest,
     ) -> Result<Answer, CallError> {
+        let mut retries = Retries::new(call.clone(), call.timeout);
         call.timeout = call.timeout.saturating_add(ANSWER_TIME);
         let call = &call;
         let attempt = |endpoint: Endpoint| async move { endpoint.exchange(call.clone()).await };
-        self.with_failover(&call.method, attempt).await
+        // Such a peer also closes connections by key, because they have shown no valid token.
+        let mut is_out_of_contact = self.was_out_of_contact;
+        loop {
+            let sent = Instant::now();
+            let error = match self.with_failover(&call.method, attempt).await {
+                Err(error) if may_repeat(&call.method, &error) => error,
+                ended => return ended,
+            };
+            if let CallError::Status(answer) = &error {
+                is_out_of_contact = answer.is_out_of_contact();
+            }
+            match retries.next(sent, false) {
+                Some(next) if is_out_of_contact => sleep_until(next).await,
+                _ => return Err(error),
+            }
+        }
     }
 
     /// Requests a stream, and returns the head of a successful response.

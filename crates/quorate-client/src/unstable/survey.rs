@@ -132,7 +132,9 @@ impl<'a> Survey<'a> {
         for (endpoint, result) in self.endpoints.iter().zip(self.results) {
             match result {
                 // The caller's own request shows the refusal, or is retried like any other.
-                Some(Err(CallError::Status(_))) => return Ok(Peer::new(endpoint.clone(), None)),
+                Some(Err(CallError::Status(answer))) => {
+                    return Ok(Peer::after_refusal(endpoint.clone(), &answer));
+                }
                 Some(Err(error)) => failures.push(error.failure()),
                 _ => {}
             }

@@ -372,6 +372,10 @@ async fn can_release(session: &Session) -> Result<bool, Failure> {
     let call = ApiRequest::get("/v1/status", session.selector.timeout);
     // After a refusal, the write's own refusal names the cause.
     let answer = session.peer().ask_unjudged(call).await?;
+    if answer.is_out_of_contact() {
+        // This request has used up the command's time.
+        return answer.judged().map(|_| false);
+    }
     let status = answer.judged().and_then(|it| it.json::<Status>());
     let status = status.ok().filter(|it| it.genesis.is_some());
     Ok(status.is_some_and(|it| it.version >= RELEASING_VERSION || it.applied == Some(0)))

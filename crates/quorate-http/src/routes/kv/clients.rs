@@ -11,7 +11,7 @@
 //! client has expired, or if its OPEN number has ruled out a retry of this write. In that case this
 //! request has changed nothing.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     extract::{Request, State},
@@ -23,7 +23,7 @@ use quorate::{
     unstable::{acknowledge_results, release_client},
 };
 use quorate_api::wire::{AcknowledgementBody, ClientBody, RegistrationBody};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::{
     auth::{caller::Caller, ownership::Tagged},
@@ -36,6 +36,9 @@ use crate::{
     },
     peer::data_state::App,
 };
+
+/// An attempt that fails sooner was refused, and would be refused again.
+const SHORTEST_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Registers a client, whose id starts its idempotency keys.
 #[utoipa::path(
@@ -56,9 +59,8 @@ pub(crate) async fn clients(
         serde_json::from_slice(&json).is_ok_and(|body: RegistrationBody| body.acknowledges);
     app.joined()?;
     let owner = caller.guard().owner();
-    let registering = app.registrations.register(&app.group, owner, acknowledges);
-    let registered = timeout(params.timeout()?, registering).await;
-    let client = match registered.unwrap_or(Err(ClientError::Unknown)) {
+    let register = || app.registrations.register(&app.group, owner, acknowledges);
+    let client = match persist(params.timeout()?, &caller, register).await {
         Ok(client) => {
             caller.note(None, Some(client.id().to_string().as_bytes()));
             caller.show_client(client.id())
@@ -83,8 +85,8 @@ pub(crate) async fn release(
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let (client, id) = client_in_path(&request)?;
     app.joined()?;
-    let released = timeout(params.timeout()?, release_client(&app.group, id)).await;
-    let released = released.unwrap_or(Err(ClientError::Unknown));
+    let release = || release_client(&app.group, id);
+    let released = persist(params.timeout()?, &Caller::of(&request), release).await;
     released.map_err(|error| failure(&app, error))?;
     Ok(error::json(StatusCode::OK, &ClientBody { client }))
 }
@@ -106,17 +108,35 @@ pub(crate) async fn acknowledge(
 ) -> Result<Response, ApiError> {
     let params = Params::of(request.uri(), &["timeout_ms"])?;
     let (client, id) = client_in_path(&request)?;
+    let caller = Caller::of(&request);
     let shape = r#"send {"last":SEQ,"open":[SEQ,...]}"#;
     let AcknowledgementBody { last, open } = body::json(request, CLIENT_BODY, shape).await?;
     app.joined()?;
-    let done = timeout(
-        params.timeout()?,
-        acknowledge_results(&app.group, id, last, open),
-    )
-    .await;
-    let done = done.unwrap_or(Err(ClientError::Unknown));
+    let acknowledge = || acknowledge_results(&app.group, id, last, open.clone());
+    let done = persist(params.timeout()?, &caller, acknowledge).await;
     done.map_err(|error| failure(&app, error))?;
     Ok(error::json(StatusCode::OK, &ClientBody { client }))
+}
+
+/// Repeats a change of the client table for up to `limit`. One attempt ends at the group's request
+/// timeout, which may be much shorter than the request's own.
+async fn persist<T, F: Future<Output = Result<T, ClientError>>>(
+    limit: Duration,
+    caller: &Caller,
+    attempt: impl Fn() -> F,
+) -> Result<T, ClientError> {
+    let attempts = async {
+        loop {
+            let began = Instant::now();
+            match attempt().await {
+                Err(ClientError::Unavailable | ClientError::Unknown)
+                    if began.elapsed() >= SHORTEST_TIMEOUT && caller.check().is_ok() => {}
+                ended => return ended,
+            }
+        }
+    };
+    let ended = timeout(limit, attempts).await;
+    ended.unwrap_or(Err(ClientError::Unknown))
 }
 
 /// Returns the text and the id of the client in the path, which must be the caller's own.
