@@ -16,6 +16,12 @@ pub fn unused_inputs(world: &World) -> impl Iterator<Item = &'static str> {
     unused.map(|(_, name)| *name)
 }
 
+/// Makes `peer` announce its stop, as a driver with `--leave-on-stop` does before it leaves.
+pub fn announce_stop(world: &mut World, peer: usize) {
+    let group = world.group;
+    world.call_peer(peer, |_| quorate_core::PeerInput::Stopping(group));
+}
+
 /// Makes the end of a process give crash hints, of which `unreliable` percent are late or missing.
 pub fn give_crash_hints(world: &mut World, unreliable: u64) {
     world.give_crash_hints(unreliable);

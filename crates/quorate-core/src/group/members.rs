@@ -116,7 +116,15 @@ impl Group {
         out: &mut Outbox,
     ) {
         match (message, &mut self.raft) {
-            (MemberMessage::Profile(profile), _) => self.on_profile(from.peer, profile),
+            (MemberMessage::Profile(profile), raft) => {
+                if let Some(raft) = raft
+                    && profile.reports.is_stopping
+                    && self.history.genesis() == Some(address.genesis)
+                {
+                    raft.on_stop_announced(from, out);
+                }
+                self.on_profile(from.peer, profile);
+            }
             (MemberMessage::Placement(PlacementMessage::Full), _) => {
                 self.joining.on_refused(from.peer);
             }

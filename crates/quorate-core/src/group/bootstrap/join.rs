@@ -106,7 +106,7 @@ impl Joining {
 impl Group {
     /// Returns when [`Self::ask_the_group`] is due.
     pub(in crate::group) fn join_deadline(&self) -> Time {
-        if self.wants_in() || self.wants_out() {
+        if self.wants_in() || self.wants_out() || self.repeats_stop() {
             self.joining.ask_at
         } else {
             Time::NEVER
@@ -126,6 +126,11 @@ impl Group {
         self.raft.as_ref().is_some_and(Raft::wants_out)
     }
 
+    /// Returns true if this peer announces its stop again, in place of a request to leave.
+    fn repeats_stop(&self) -> bool {
+        (self.raft.as_ref()).is_some_and(Raft::may_have_missed_removal)
+    }
+
     fn ask_interval(&self) -> Duration {
         let announcements = self.formation.established_peers();
         let mut leaders = announcements.filter_map(|(_, announcement)| announcement.leader);
@@ -141,11 +146,17 @@ impl Group {
 
     /// Sends a join or leave request if one is due.
     pub(in crate::group) fn ask_the_group(&mut self, now: Time, out: &mut Outbox) {
-        let wants_out = self.wants_out();
-        if !(wants_out || self.wants_in()) || now < self.joining.ask_at {
+        if now < self.join_deadline() {
             return;
         }
         self.joining.ask_at = now.after(self.ask_interval());
+        if self.repeats_stop() {
+            for member in self.presence.linked() {
+                self.announce_profile(*member, out);
+            }
+            return;
+        }
+        let wants_out = self.wants_out();
         // Repeat the announcement with each request, in case the last one was lost.
         self.announcer.repeat();
         let member = self.me;

@@ -69,7 +69,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{placement::Reason, rules::Refusal};
+use super::{placement::Reason, rules::Refusal, stop::STOP_REQUEST};
 use crate::{
     client::{Reply, RequestId},
     configuration::holds::Decoded,
@@ -425,7 +425,7 @@ impl Raft {
     /// A confirmation from an older term, or for an earlier request, may predate this peer's
     /// admission. It therefore counts only if all of these hold:
     ///
-    /// - It answers this peer's current request.
+    /// - It answers this peer's current request, or the stop of a voter that may send none.
     /// - It comes from the leader or a voter, as far as this peer knows any.
     /// - Its configuration is later than any that contains this peer. The index of a local
     ///   configuration without this peer does not matter if its term is older, because that entry
@@ -454,7 +454,8 @@ impl Raft {
             self.leader() == Some(from) || configuration.is_voter(from) || self.log.is_empty();
         let alone = self.log.term_at(own).is_some_and(|own| own < term);
         let newer = index > own || (!configuration.contains(self.me) && (index == own || alone));
-        let asked = number == self.membership.departure.number;
+        let asked = number == self.membership.departure.number
+            || (number == STOP_REQUEST && !self.may_ask_to_leave());
         if !asked || !believed || !newer || term < self.hard_state.term() {
             out.mark("leave.late_word");
             return;
@@ -619,7 +620,7 @@ impl Raft {
     }
 }
 
-fn say_left(to: Member, removal: Removal, out: &mut Outbox) {
+pub(super) fn say_left(to: Member, removal: Removal, out: &mut Outbox) {
     let message = Message::Left {
         member: removal.member,
         wish: removal.number,

@@ -8,6 +8,10 @@
 //! | replaces or removes the voter | a configuration without its vote | confirms with `Leave` |
 //! | lets it keep the vote | the record of its stop | ends its wait |
 //!
+//! The leader sends no entries to a removed peer, so a slow one may never see that configuration. A
+//! stopping voter without a leader therefore repeats its profile. Any member answers with `Left` if
+//! its committed configuration lacks the peer.
+//!
 //! The record is in the configuration, so it outlasts leaders and restarts. A later stop or
 //! departure may remove the recorded voters too, and a learner replaces them without a wait. The
 //! leader drops a record when the voter is back.
@@ -15,11 +19,17 @@
 //! A leader of an earlier release ignores the profile. The peer sends it `Leave` at once, unless
 //! that leader is in memory and so might be left with the only vote.
 
-use super::placement::{AtStop, Reason};
+use super::{
+    leave::{Removal, say_left},
+    placement::{AtStop, Reason},
+};
 use crate::{
     client::Reply, configuration::holds::Decoded, id::Member, outbox::Outbox, raft::Raft,
     time::Time, wire::Capabilities,
 };
+
+/// The request number of a `Left` that answers the announcement of a stop.
+pub(super) const STOP_REQUEST: u64 = u64::MAX;
 
 impl Raft {
     /// Returns true if this peer has announced its stop.
@@ -32,6 +42,25 @@ impl Raft {
         !self.is_stopping()
             || !self.configurations.latest().1.voters.contains(&self.me)
             || (self.earlier_leader()).is_some_and(|leader| !self.is_in_memory(leader))
+    }
+
+    /// Returns true if this stopping voter hears no leader, and so may have been removed.
+    pub(crate) fn may_have_missed_removal(&self) -> bool {
+        self.is_leaving() && !self.may_ask_to_leave() && self.leader().is_none()
+    }
+
+    /// Tells a peer that has announced its stop if its removal is committed.
+    pub(crate) fn on_stop_announced(&self, member: Member, out: &mut Outbox) {
+        let (index, configuration) = self.configurations.latest();
+        if index <= self.commit.index() && !configuration.contains(member) {
+            let removal = Removal {
+                member,
+                number: STOP_REQUEST,
+                term: self.hard_state.term(),
+                index,
+            };
+            say_left(member, removal, out);
+        }
     }
 
     /// Ends the wait of a stopping voter that keeps its vote.

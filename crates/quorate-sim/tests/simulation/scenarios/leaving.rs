@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use quorate_core::{Bootstrap, GroupEvent, Reply, Role};
-use quorate_sim::{Action, ClientResult, DurationRange, FaultKind, Storage, World};
+use quorate_sim::{
+    Action, ClientResult, DurationRange, FaultKind, Storage, World, unstable::announce_stop,
+};
 
 use crate::{
     cluster::{
@@ -40,6 +42,34 @@ fn assert_left(world: &World, peer: usize) {
 fn voters(world: &World) -> usize {
     let committed = world.configurations();
     committed.last().expect("a configuration").voters.len()
+}
+
+#[test]
+fn a_stopping_voter_learns_of_a_removal_that_it_has_missed() {
+    for seed in 0..scaled(1, 6) {
+        let mut world = world(seed, &[Bootstrap::Expect(5); 5], |scenario| {
+            scenario.storage = Storage::Disk;
+        });
+        settle(&mut world);
+        let leader = world.leader().expect("a leader");
+        let peer = (leader + 1) % 5;
+        // The leader's entries queue on this link, as they do for a busy peer.
+        world.set_bandwidth(peer, None, Some(200_000));
+        write(&mut world, leader, 0..10, 80_000);
+        announce_stop(&mut world, peer);
+        let request = (world.leave(peer, false, 4 * TIMEOUT)).expect("the peer runs");
+        wait(&mut world, 21, "answer", |world| {
+            world.granted(request).is_some()
+        });
+        assert_eq!(world.granted(request), Some(&Reply::Done));
+        assert_left(&world, peer);
+        let view = world.view(peer).expect("the peer runs");
+        assert!(
+            view.configuration.voters.contains(&view.me),
+            "it has seen its removal"
+        );
+        assert_no_violation(&world);
+    }
 }
 
 #[test]
