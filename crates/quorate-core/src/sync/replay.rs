@@ -20,8 +20,8 @@
 //! replay then fetches only whole blocks.
 //!
 //! Giving up asks the leader to send the entries itself, and discards the answers that are on their
-//! way. A peer that hears no leader is probably cut off, so it does not give up, and its last
-//! source has the whole `fetch_timeout` once the leader is heard again.
+//! way. A peer that hears no leader does not give up, but asks each source again after its backoff.
+//! Its last source has the whole `fetch_timeout` once the leader is heard again.
 //!
 //! An [outage](Sources::note_pause) of this peer's own link delays the answers of all sources, so
 //! those answers measure nothing.
@@ -151,12 +151,12 @@ impl Replay {
         while let Some((place, part)) = self.first_unasked() {
             let append = self.blocks[place].delegation.append;
             if self.untried(&self.blocks[place], part).next().is_none() {
-                if raft.leader().is_none() {
-                    break;
+                if raft.leader().is_some() {
+                    out.mark("referral.provider_out_of_reach");
+                    raft.give_up_delegations(append.last, out);
+                    return self.note_blocks(raft);
                 }
-                out.mark("referral.provider_out_of_reach");
-                raft.give_up_delegations(append.last, out);
-                return self.note_blocks(raft);
+                self.allow_retry(now, place, part);
             }
             match self.next_source(now, (place, part), raft) {
                 Some(to) if self.is_paced(now, &append) => {
@@ -198,6 +198,7 @@ impl Replay {
     }
 
     /// Adds the leader and the providers that it has named, and notes which of them have a link.
+    /// Forgets the requests on earlier links.
     fn note_sources(&mut self, raft: &Raft) {
         let named = (self.blocks.iter()).map(|block| block.delegation.append.provider);
         for member in named.chain(raft.leader()) {
@@ -214,6 +215,13 @@ impl Replay {
             if !is_loaded || known.is_zero() || round_trip < known {
                 source.note_round_trip(round_trip);
             }
+        }
+        // A restarted source may replace its link before this peer has noticed the loss.
+        let is_lost = |fetch: &Fetch| {
+            fetch.state != FetchState::Failed && fetch.asked < raft.linked_at(fetch.from)
+        };
+        for block in &mut self.blocks {
+            block.fetches.retain(|fetch| !is_lost(fetch));
         }
     }
 
@@ -285,6 +293,17 @@ impl Replay {
         if let Some((to, _)) = other.filter(|_| block.size().is_some()) {
             out.mark("referral.probe");
             self.ask(now, to, (0, block.portion(fetch.part, LEAST)), raft, out);
+        }
+    }
+
+    /// Makes a source count as not asked for `part` of a block, once its backoff has ended.
+    fn allow_retry(&mut self, now: Time, place: usize, part: Part) {
+        for (member, source) in self.sources.iter() {
+            if source.is_open(now) {
+                self.blocks[place].forget_requests(member, part);
+            } else if let Some(until) = source.backoff_until(now) {
+                self.wake_at = self.wake_at.min(until);
+            }
         }
     }
 

@@ -83,6 +83,12 @@ impl Directory {
 }
 
 impl Raft {
+    /// Returns when the latest link to `member` came up.
+    pub(crate) fn linked_at(&self, member: Member) -> Time {
+        let contact = self.peers.directory().others.get(&member.peer);
+        contact.map_or(Time(0), |contact| contact.linked_at)
+    }
+
     /// On the leader of a large group: sends each follower the entries that it lacks.
     pub(in crate::raft) fn share_directory(&mut self, out: &mut Outbox) {
         let is_sparse = self.is_sparse();

@@ -170,7 +170,7 @@ impl Backlog {
     pub(super) fn lookahead(&self, next: Index, has_provider: bool) -> Option<Lookahead> {
         let replay = self.replay?;
         let took = replay.acked_at.since(replay.since);
-        if took < LOOKAHEAD_START {
+        if took < LOOKAHEAD_START || replay.bytes == 0 {
             return None;
         }
         let bytes = u128::from(replay.bytes) * LOOKAHEAD_APPEND.as_millis() / took.as_millis();

@@ -613,10 +613,9 @@ impl Progress {
     pub(crate) fn to_delegate(&self) -> Option<Index> {
         // Large entries from several providers would share the link, and be lost together.
         let room = if self.replays.fetches {
-            let (appends, bytes) = self.in_flight();
-            let ahead = self.lookahead();
+            let (appends, _) = self.in_flight();
             (self.inflights.has_room_for_hashes() && appends < limits::REPLAY_APPENDS)
-                || (bytes < ahead.appends * ahead.bytes && appends < ahead.appends)
+                || appends < self.lookahead().appends
         } else {
             !self.inflights.is_full() && self.in_flight().0 < limits::DELEGATED_APPENDS
         };

@@ -155,6 +155,11 @@ impl Block {
         (self.fetches_of(member, part)).any(|fetch| fetch.state == FetchState::Failed)
     }
 
+    /// Forgets that `member` was asked for the start of `part`.
+    pub(super) fn forget_requests(&mut self, member: Member, part: Part) {
+        (self.fetches).retain(|fetch| fetch.from != member || !fetch.part.contains(part.start()));
+    }
+
     fn fetches_of(&self, member: Member, part: Part) -> impl Iterator<Item = &Fetch> {
         let fetches = self.fetches.iter();
         fetches.filter(move |fetch| fetch.from == member && fetch.part.contains(part.start()))

@@ -314,11 +314,44 @@ fn a_replay_goes_on_while_the_leader_is_unreachable() {
 #[test]
 #[ignore = "slow"]
 fn a_replay_ends_without_a_leader_that_is_lost_after_its_first_tenth() {
-    for value in [20_000, 380_000] {
+    for value in [20_000, 380_000, 900_000] {
         let [outage, pause] = [60, 100].map(Duration::from_secs);
         let (took, received) = without_leader(24 * MB, value, outage, pause);
         assert!(received < 27_000_000, "values of {value}: {received}");
         assert!(took.as_secs() < 28, "values of {value}: {took:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replay_without_a_leader_asks_a_provider_again_that_has_returned() {
+    for restarts in [false, true] {
+        let mut group = Group::new(1);
+        group.miss(12 * MB, 20_000);
+        let (late, other) = (group.late, group.other);
+        let to_leader = [(group.leader, late), (late, group.leader)];
+        let to_provider = [(other, late), (late, other)];
+        let world = &mut group.world;
+        world.set_bandwidth(late, Some(FAST), Some(1_000_000));
+        world.start(late);
+        world.run_for(Duration::from_secs(3));
+        world.cut(&to_leader);
+        world.run_for(Duration::from_secs(2));
+        if restarts {
+            // A longer absence would end the leader's term, and with it the delegations.
+            assert!(world.kill(other));
+            world.start(other);
+        } else {
+            world.cut(&to_provider);
+            world.run_for(Duration::from_secs(12));
+            world.mend(&to_provider);
+        }
+        let wanted = world.view(group.leader).expect("it runs").commit;
+        assert!(world.view(late).expect("it runs").applied.index.0 + 100 < wanted.0);
+        wait(world, 14, "return", |world| {
+            world.view(late).expect("it runs").applied.index >= wanted
+        });
+        assert_no_violation(world);
     }
 }
 
