@@ -42,8 +42,8 @@ use super::{
 pub struct Peer {
     current: Mutex<Endpoint>,
     failover: Option<Failover>,
-    /// Whether the peer could not check the token when it was chosen.
-    was_out_of_contact: bool,
+    /// The start of the survey that chose the peer, if the peer could not check the token then.
+    out_of_contact_since: Option<Instant>,
 }
 
 /// The peers to which a request may fail over.
@@ -148,14 +148,14 @@ impl Peer {
         Self {
             current: Mutex::new(endpoint),
             failover,
-            was_out_of_contact: false,
+            out_of_contact_since: None,
         }
     }
 
-    /// Returns a peer that has answered a request for its status with an error.
-    pub(super) fn after_refusal(endpoint: Endpoint, answer: &Answer) -> Self {
+    /// Returns a peer that has answered the survey that began at `asked` with an error.
+    pub(super) fn after_refusal(endpoint: Endpoint, answer: &Answer, asked: Instant) -> Self {
         Self {
-            was_out_of_contact: answer.is_out_of_contact(),
+            out_of_contact_since: answer.is_out_of_contact().then_some(asked),
             ..Self::new(endpoint, None)
         }
     }
@@ -180,15 +180,29 @@ impl Peer {
         &self,
         mut call: ApiRequest,
     ) -> Result<Answer, CallError> {
-        let mut retries = Retries::new(call.clone(), call.timeout);
+        let patience = call.timeout;
         call.timeout = call.timeout.saturating_add(ANSWER_TIME);
         let call = &call;
         let attempt = |endpoint: Endpoint| async move { endpoint.exchange(call.clone()).await };
+        self.await_contact(call, patience, attempt).await
+    }
+
+    /// Like [`Self::with_failover`], but starts again for up to `patience` while the peer is out of
+    /// contact.
+    async fn await_contact<T, F: Future<Output = Result<T, CallError>>>(
+        &self,
+        call: &ApiRequest,
+        patience: Duration,
+        attempt: impl Fn(Endpoint) -> F,
+    ) -> Result<T, CallError> {
+        let waited = self.out_of_contact_since.map(|since| since.elapsed());
+        let left = patience.saturating_sub(waited.unwrap_or_default());
+        let mut retries = Retries::new(call.clone(), left);
         // Such a peer also closes connections by key, because they have shown no valid token.
-        let mut is_out_of_contact = self.was_out_of_contact;
+        let mut is_out_of_contact = waited.is_some();
         loop {
             let sent = Instant::now();
-            let error = match self.with_failover(&call.method, attempt).await {
+            let error = match self.with_failover(&call.method, &attempt).await {
                 Err(error) if may_repeat(&call.method, &error) => error,
                 ended => return ended,
             };
@@ -202,12 +216,21 @@ impl Peer {
         }
     }
 
-    /// Requests a stream, and returns the head of a successful response.
-    pub async fn open(&self, call: ApiRequest) -> Result<Response<Incoming>, Failure> {
-        self.open_unjudged(call).await.map_err(CallError::failure)
+    /// Requests a stream, and returns the head of a successful response. Waits up to `patience` for
+    /// a peer that is out of contact.
+    pub async fn open(
+        &self,
+        call: ApiRequest,
+        patience: Duration,
+    ) -> Result<Response<Incoming>, Failure> {
+        let call = &call;
+        let attempt = |endpoint: Endpoint| async move { endpoint.open(call.clone()).await };
+        let opened = self.await_contact(call, patience, attempt).await;
+        opened.map_err(CallError::failure)
     }
 
-    /// Like [`Self::open`], but the error has the response, or says whether the request was sent.
+    /// Like [`Self::open`], but waits for no peer that is out of contact. The error has the
+    /// response, or says whether the request was sent.
     pub async fn open_unjudged(&self, call: ApiRequest) -> Result<Response<Incoming>, CallError> {
         let call = &call;
         let attempt = |endpoint: Endpoint| async move { endpoint.open(call.clone()).await };

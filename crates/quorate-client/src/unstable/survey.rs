@@ -27,6 +27,7 @@ const GRACE: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub struct Survey<'a> {
     endpoints: &'a [Endpoint],
+    began: Instant,
     /// In the order of `endpoints`. `None` if the endpoint was slower than [`GRACE`] allows.
     results: Vec<Option<Result<StatusSummary, CallError>>>,
 }
@@ -58,7 +59,11 @@ impl<'a> Survey<'a> {
                 None => pending.next().await,
             };
             let Some((at, result)) = next else {
-                return Self { endpoints, results };
+                return Self {
+                    endpoints,
+                    began,
+                    results,
+                };
             };
             if let (Ok(status), Some((failed, genesis))) = (&result, &origin)
                 && endpoints[at] != *failed
@@ -67,7 +72,11 @@ impl<'a> Survey<'a> {
             {
                 results.fill_with(|| None);
                 results[at] = Some(result);
-                return Self { endpoints, results };
+                return Self {
+                    endpoints,
+                    began,
+                    results,
+                };
             }
             if result.is_ok() {
                 // On a slow link, the other peers need about as long as the first one.
@@ -133,7 +142,7 @@ impl<'a> Survey<'a> {
             match result {
                 // The caller's own request shows the refusal, or is retried like any other.
                 Some(Err(CallError::Status(answer))) => {
-                    return Ok(Peer::after_refusal(endpoint.clone(), &answer));
+                    return Ok(Peer::after_refusal(endpoint.clone(), &answer, self.began));
                 }
                 Some(Err(error)) => failures.push(error.failure()),
                 _ => {}

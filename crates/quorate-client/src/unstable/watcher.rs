@@ -371,7 +371,7 @@ impl Query {
         let attempts = endpoints.into_iter().map(|endpoint| {
             Box::pin(async move {
                 let peer = Peer::new(endpoint, None);
-                let response = peer.open(self.request()).await?;
+                let response = peer.open(self.request(), Duration::ZERO).await?;
                 Ok::<_, Failure>((peer, response))
             })
         });

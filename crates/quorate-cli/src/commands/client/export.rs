@@ -79,7 +79,8 @@ pub(crate) fn export(args: ExportArgs) -> Outcome {
             args.consistency.parameter(),
         );
         let time_limit = args.target.timeout_ms + EXPORT_SILENCE;
-        let response = peer.open(ApiRequest::get(path, time_limit)).await?;
+        let call = ApiRequest::get(path, time_limit);
+        let response = peer.open(call, args.target.timeout_ms).await?;
         let cursor = response.headers().get("quorate-cursor");
         let cursor = cursor.and_then(|cursor| cursor.to_str().ok());
         let cursor = cursor.unwrap_or("unknown").to_owned();
