@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use quorate_core::{
-    Body, Bootstrap, ChangeRequest, Entry, Incarnation, Input, LearnerReason, Member, MemberChange,
-    MemberError, MemberProfile, Membership, PeerInput, RequestId,
+    Body, Bootstrap, ChangeRequest, ClientOp, Entry, Incarnation, Input, LearnerReason, Member,
+    MemberChange, MemberError, MemberProfile, Membership, PeerInput, Reply, RequestId,
     wire::{Message, Replication},
 };
 
-use crate::common::{Wire, member};
+use crate::common::{Wire, assert_committed, member};
 
 const LONG: Duration = Duration::from_secs(5);
 
@@ -81,6 +81,33 @@ fn a_released_member_or_leader_is_named_in_the_refusal() {
     let leader = wire.leader().unwrap();
     assert_eq!(ask(&mut wire, 3, MemberChange::Promote, 3), too_old(leader));
     assert_eq!(list(&mut wire, 3).members.len(), 4);
+}
+
+#[test]
+fn stopping_voters_leave_at_once_beside_a_member_that_reads_no_records() {
+    const LAST: usize = 2;
+    for leader_stops_first in [false, true] {
+        let mut wire = Wire::new(0, Bootstrap::Join);
+        wire.released.insert(LAST);
+        for _ in 0..3 {
+            wire.add(Bootstrap::Expect(3));
+        }
+        assert!(wire.run(LONG, |wire| wire.leader().is_some()));
+        let (to, deadline) = (Some(member(0).peer), wire.now.time.after(LONG));
+        let leader = wire.leader().unwrap();
+        wire.ask(leader, ClientOp::Transfer { to, deadline });
+        assert!(wire.run(LONG, |wire| wire.leader() == Some(0)));
+
+        for stopping in if leader_stops_first { [0, 1] } else { [1, 0] } {
+            let input = PeerInput::Stopping(wire.group);
+            call(&mut wire, stopping, input);
+            let (dissolve, deadline) = (false, wire.now.time.after(LONG));
+            let request = wire.ask(stopping, ClientOp::Leave { dissolve, deadline });
+            assert_eq!(wire.answer(stopping, request), Reply::Done);
+            wire.kill(stopping);
+        }
+        assert_committed(&wire.write(LAST, "alone"), "alone");
+    }
 }
 
 #[test]

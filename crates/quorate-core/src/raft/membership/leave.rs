@@ -485,7 +485,7 @@ impl Raft {
         }
         let is_ordered = |leaver: &&Leaver| {
             configuration.voters.contains(&leaver.member)
-                && !self.assess(now, leaver.member).is_stopping
+                && (!self.assess(now, leaver.member).is_stopping || self.is_stop_an_order())
         };
         let mut ordered = leavers.0.values().filter(is_ordered).peekable();
         if ordered.peek().is_some() {

@@ -16,8 +16,9 @@
 //! departure may remove the recorded voters too, and a learner replaces them without a wait. The
 //! leader drops a record when the voter is back.
 //!
-//! A leader of an earlier release ignores the profile. The peer sends it `Leave` at once, unless
-//! that leader is in memory and so might be left with the only vote.
+//! A leader of an earlier release ignores the profile, and no leader writes records beside a member
+//! of 0.1.0. The peer sends such a leader `Leave` at once, unless that leader is in memory and so
+//! might be left with the only vote.
 
 use super::{
     leave::{Removal, say_left},
@@ -41,7 +42,12 @@ impl Raft {
     pub(super) fn may_ask_to_leave(&self) -> bool {
         !self.is_stopping()
             || !self.configurations.latest().1.voters.contains(&self.me)
-            || (self.earlier_leader()).is_some_and(|leader| !self.is_in_memory(leader))
+            || self.is_stop_an_order()
+    }
+
+    /// Returns true if a stopping voter asks for its removal, because the leader cannot decide.
+    pub(super) fn is_stop_an_order(&self) -> bool {
+        (self.leader_without_records()).is_some_and(|leader| !self.is_in_memory(leader))
     }
 
     /// Returns true if this stopping voter hears no leader, and so may have been removed.
@@ -71,11 +77,8 @@ impl Raft {
         {
             return;
         }
-        let gets_no_record = match self.earlier_leader() {
-            Some(leader) => self.is_in_memory(leader),
-            None => !self.may_write_records(),
-        };
-        if gets_no_record || self.configurations.holds().has_stopped(self.me.peer) {
+        let must_stay = (self.leader_without_records()).is_some_and(|it| self.is_in_memory(it));
+        if must_stay || self.configurations.holds().has_stopped(self.me.peer) {
             out.mark("stop.vote_kept");
             self.close_leaving(&Reply::LastVoter, out);
         }
@@ -117,9 +120,11 @@ impl Raft {
         (self.may_write_records() && next.holds.has_stopped(voter.peer)).then_some(next)
     }
 
-    /// Returns the leader, if its release ignores the announcement of a stop.
-    fn earlier_leader(&self) -> Option<Member> {
-        (self.leader()).filter(|leader| self.peers.lacks(leader.peer, Capabilities::STOPS))
+    /// Returns the leader, if it cannot record a stop.
+    fn leader_without_records(&self) -> Option<Member> {
+        self.leader().filter(|leader| {
+            self.peers.lacks(leader.peer, Capabilities::STOPS) || !self.may_write_records()
+        })
     }
 
     fn is_in_memory(&self, member: Member) -> bool {
