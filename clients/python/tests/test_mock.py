@@ -7,6 +7,7 @@ import logging
 import threading
 import time
 import unittest
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from unittest import mock
@@ -403,6 +404,22 @@ class Scripted(unittest.IsolatedAsyncioTestCase):
                 claim.cancel()
                 await asyncio.wait([claim], timeout=PATIENCE)
             self.assertTrue(claim.cancelled())
+
+    async def test_a_waiting_call_does_not_keep_its_value_alive(self):
+        class Document(dict):
+            pass
+
+        server = self.serve(hang)
+        async with AsyncClient(server.url, timeout=600) as group:
+            document = Document(size=1)
+            reference = weakref.ref(document)
+            write = asyncio.create_task(group.cell("c").set(document))
+            del document
+            await asyncio.to_thread(wait_until, "the request", lambda: server.paths)
+            self.assertIsNone(reference())
+            self.assertFalse(write.done())
+            write.cancel()
+            await asyncio.wait([write])
 
     async def test_a_cancelled_block_does_not_wait_for_a_hung_peer(self):
         async def hold():

@@ -138,11 +138,14 @@ class _BoundOperation(Generic[P, R]):
         return self._function(self._handle, *args, **kwargs)
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
-        return cast("R", self._handle._session.kind.run(self._run(self.step(*args, **kwargs))))
+        session, step = self._handle._session, self.step(*args, **kwargs)
+        return cast("R", session.kind.run(_run(session, request_of(step), step._convert)))
 
-    async def _run(self, step: Step[Any]) -> Any:
-        reply = await self._handle._session.call(request_of(step))
-        return step._convert(reply.json()["result"])
+
+async def _run(session: Session, request: Request, convert: Callable[[Any], Any]) -> Any:
+    """Takes no step, so that a call in a backlog does not keep the caller's values alive."""
+    reply = await session.call(request)
+    return convert(reply.json()["result"])
 
 
 class operation(Generic[P, R]):

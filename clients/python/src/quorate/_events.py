@@ -6,6 +6,8 @@ from collections.abc import Callable
 
 
 class Event:
+    __slots__ = ("is_set", "waiters")
+
     def __init__(self) -> None:
         self.is_set = False
         # A waiter adds its callback first, and then checks `is_set`.

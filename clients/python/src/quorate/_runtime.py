@@ -203,6 +203,31 @@ class Threads:
                 uplink.transport.close()
 
 
+class _Waiter:
+    """Resolves a future when any thread calls it.
+
+    Each call of a backlog has a waiter. An `asyncio.Event` and a closure would give the garbage
+    collector seven times as many objects to visit.
+    """
+
+    __slots__ = ("future",)
+
+    def __init__(self, future: asyncio.Future[None]) -> None:
+        self.future = future
+
+    def __call__(self) -> None:
+        # A cancelled backlog passes each turn through all its calls. A wake-up is a system call.
+        if self.future.done():
+            return
+        # The loop may be closed.
+        with contextlib.suppress(RuntimeError):
+            self.future.get_loop().call_soon_threadsafe(self.resolve)
+
+    def resolve(self) -> None:
+        if not self.future.done():
+            self.future.set_result(None)
+
+
 class Tasks:
     """The runtime of one event loop."""
 
@@ -253,22 +278,16 @@ class Tasks:
     async def wait(self, event: Event, timeout: float) -> bool:
         if event.is_set:
             return True
-        woken = asyncio.Event()
-
-        def wake() -> None:
-            # The loop may be closed.
-            with contextlib.suppress(RuntimeError):
-                self._loop.call_soon_threadsafe(woken.set)
-
+        waiter = _Waiter(self._loop.create_future())
         # A backlog can have thousands of calls, which wait without a timeout.
         has_end = timeout < threading.TIMEOUT_MAX
-        timer = self._loop.call_later(timeout, woken.set) if has_end else None
-        event.waiters.add(wake)
+        timer = self._loop.call_later(timeout, waiter.resolve) if has_end else None
+        event.waiters.add(waiter)
         try:
             if not event.is_set:
-                await woken.wait()
+                await waiter.future
         finally:
-            event.waiters.discard(wake)
+            event.waiters.discard(waiter)
             if timer:
                 timer.cancel()
         return event.is_set

@@ -61,7 +61,7 @@ OVERTIME = 1.0
 RESPONSE_BYTES = 64 << 20
 
 
-@dataclasses.dataclass
+@dataclasses.dataclass(slots=True, eq=False)
 class Request:
     """A request, and what its attempts have revealed."""
 
@@ -87,9 +87,10 @@ class Request:
     may_be_applied: bool = False
     # Whether the transfer of the last attempt has made progress.
     has_progressed: bool = False
-    backoff: Backoff = dataclasses.field(default_factory=Backoff)
-    # The time since the last attempt began.
-    sent: Stopwatch = dataclasses.field(default_factory=Stopwatch)
+    # The pauses of `Session.send`. A request in a backlog has none yet.
+    backoff: Backoff | None = None
+    # The time since the last attempt began. The first attempt sets it.
+    sent: Stopwatch = dataclasses.field(init=False, repr=False)
 
 
 @dataclasses.dataclass
@@ -374,16 +375,18 @@ class Session:
                 if request.has_progressed and not is_extended:
                     is_extended = True
                     deadline = min(deadline + monotonic() - began, request.until)
-                pause = self._pause(request, error, began, deadline)
+                pause = self._pause(request, backoff, error, began, deadline)
                 await self._sleep_until(monotonic() + pause, request)
                 if monotonic() >= deadline or (request.is_abandoned and request.is_abandoned()):
                     raise
                 failure = error
         raise closed()
 
-    def _pause(self, request: Request, error: QuorateError, began: float, deadline: float) -> float:
+    def _pause(
+        self, request: Request, backoff: Backoff, error: QuorateError, began: float, deadline: float
+    ) -> float:
         """Returns the pause after an attempt that began at `began`."""
-        now, backoff = monotonic(), request.backoff
+        now = monotonic()
         # An error without a code did not come from the peer.
         has_stopped = error.code in (None, "stopping") and not request.has_progressed
         if has_stopped and len(self.peers) > 1 and backoff.skips_pause():
@@ -459,8 +462,9 @@ class Session:
             await self.runtime.discard(response)
             raise _other_history(peer, genesis, self._genesis)
         if refused:
-            retry_after = response.headers.get("retry-after", "")
-            request.backoff.hold(peer, retry_after, request.longest_hold)
+            if request.backoff:
+                retry_after = response.headers.get("retry-after", "")
+                request.backoff.hold(peer, retry_after, request.longest_hold)
             raise refused
         if slash:
             self._genesis = genesis
