@@ -13,7 +13,8 @@
 //!
 //! A NAT or a firewall can end the connection too. Its end therefore causes a *probe*: a second
 //! connection, which a running peer answers and closes. Only a refused probe becomes an
-//! [`Event::CrashHint`](crate::Event::CrashHint), and the core checks even that on the link.
+//! [`Event::CrashHint`](crate::Event::CrashHint), and the core checks even that on the link. If the
+//! connection was closed in order, a dial that no kernel answers counts as refused.
 //!
 //! Rejected alternative: ICMP's "port unreachable". Linux limits those answers per host, and QUIC's
 //! own packets to the dead port use them up.

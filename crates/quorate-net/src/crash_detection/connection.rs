@@ -44,6 +44,19 @@ const KEEP_ALIVE_RETRY: Duration = Duration::from_secs(2);
 /// The pause before a link without a direct path is looked at again.
 const PATH_PAUSE: Duration = Duration::from_secs(1);
 
+/// The time in which a kernel answers a dial, apart from the round trips. A busy process does not
+/// delay that answer.
+const DIAL_TIME: Duration = Duration::from_millis(5);
+
+/// How a connection has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    /// In order, as the kernel closes the connections of a dead process.
+    Closed,
+    /// By a reset or a timeout, as a NAT or a firewall ends a connection.
+    Broken,
+}
+
 /// The inputs of the task.
 pub(super) struct Connection {
     pub(super) link: Arc<Link>,
@@ -85,6 +98,7 @@ impl Connection {
         let mut backoff = Backoff::new();
         loop {
             let dials = connected_at.is_none() && self.wants.borrow_and_update().is_some();
+            let mut end = End::Broken;
             tokio::select! {
                 stream = self.arrivals.recv() => match stream {
                     // The other peer dials only if it has lost the last connection.
@@ -92,8 +106,8 @@ impl Connection {
                     None => return,
                 },
                 Ok(()) = self.wants.changed() => {}
-                () = ended(&mut dialed) => dialed = None,
-                () = ended(&mut accepted) => accepted = None,
+                how = ended(&mut dialed) => end = how,
+                how = ended(&mut accepted) => end = how,
                 () = sleep_until(backoff.next_dial), if dials => {
                     dialed = self.dial(&mut backoff).await;
                 }
@@ -106,7 +120,7 @@ impl Connection {
                 continue;
             }
             if let Some(since) = connected_at.take() {
-                self.probe().await;
+                self.probe(end).await;
                 if since.elapsed() >= STABLE_AGE {
                     backoff = Backoff::new();
                 }
@@ -124,7 +138,8 @@ impl Connection {
             backoff.next_dial = Instant::now() + PATH_PAUSE;
             return None;
         };
-        let connected = self.connect(address, Purpose::Hold).await;
+        let dialing = connect_from(self.fixed_ip, address);
+        let connected = self.handshake(dialing, Purpose::Hold).await;
         backoff.on_dial();
         let peer = self.link.peer;
         let failed = |error: &io::Error| {
@@ -133,19 +148,30 @@ impl Connection {
         connected.inspect_err(failed).ok().map(kept_alive)
     }
 
-    /// Reports a hint if the other peer's machine answers, and its listener does not.
-    async fn probe(&self) {
+    /// Reports a hint if the other peer's listener is gone.
+    async fn probe(&self, end: End) {
         use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
         let Some(address) = self.address() else {
             return;
         };
+        let round_trip = self.link.round_trip().unwrap_or_default();
+        let dialing = async {
+            let dialing = connect_from(self.fixed_ip, address);
+            if end == End::Broken {
+                return dialing.await;
+            }
+            // A container's address ends with its process, and a firewall may hide closed ports.
+            // No refusal comes then, so any dial that does not succeed in time counts as one.
+            let dialed = timeout(DIAL_TIME + round_trip * 3, dialing).await;
+            let stream = dialed.ok().and_then(Result::ok);
+            stream.ok_or_else(|| io::Error::from(ConnectionRefused))
+        };
         // A dying process may still accept the probe, and then closes it without an answer.
-        let failure = self.connect(address, Purpose::Probe).await.err();
+        let failure = self.handshake(dialing, Purpose::Probe).await.err();
         if let Some(ConnectionRefused | ConnectionReset | BrokenPipe | UnexpectedEof) =
             failure.map(|error| error.kind())
         {
             let link = self.link.id;
-            let round_trip = self.link.round_trip().unwrap_or_default();
             self.report(Event::CrashHint { link, round_trip }).await;
         }
     }
@@ -159,9 +185,13 @@ impl Connection {
         ports.address(remote.ip())
     }
 
-    async fn connect(&self, address: SocketAddr, purpose: Purpose) -> io::Result<TcpStream> {
+    async fn handshake(
+        &self,
+        dialing: impl Future<Output = io::Result<TcpStream>>,
+        purpose: Purpose,
+    ) -> io::Result<TcpStream> {
         let handshake = async {
-            let mut stream = connect_from(self.fixed_ip, address).await?;
+            let mut stream = dialing.await?;
             stream.write_all(&self.proofs.own(purpose)).await?;
             let mut answer = [0; 32];
             stream.read_exact(&mut answer).await?;
@@ -202,12 +232,18 @@ fn kept_alive(stream: TcpStream) -> TcpStream {
     stream
 }
 
-/// Waits for the end of a connection. A byte ends it too, because no peer sends one. Cancel-safe.
-async fn ended(stream: &mut Option<TcpStream>) {
-    match stream {
-        Some(stream) => drop(stream.read(&mut [0]).await),
-        None => pending().await,
-    }
+/// Waits for the end of a connection, and drops it. A byte ends it too, because no peer sends one.
+/// Cancel-safe.
+async fn ended(connection: &mut Option<TcpStream>) -> End {
+    let Some(stream) = connection else {
+        return pending().await;
+    };
+    let end = match stream.read(&mut [0]).await {
+        Ok(0) => End::Closed,
+        _ => End::Broken,
+    };
+    *connection = None;
+    end
 }
 
 #[cfg(all(test, target_os = "linux"))]

@@ -110,6 +110,42 @@ async fn the_end_of_a_listener_and_its_connection_is_a_hint() {
     assert_eq!(voter.next().await, Some(false));
 }
 
+/// Linux drops the dials to a listener whose queue is full, as if its machine were gone.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn an_unanswered_probe_is_a_hint_only_after_an_orderly_end() {
+    for is_orderly in [true, false] {
+        let (mut voter, leader) = pair().await;
+        let ports = leader.detector.ports();
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+        let proxy = socket.listen(0).unwrap();
+        let address = proxy.local_addr().unwrap();
+        let v4 = address.port();
+        voter.watch(CrashPorts { v4, ..ports });
+
+        let (mut outer, _) = proxy.accept().await.unwrap();
+        let target = (Ipv4Addr::LOCALHOST, ports.v4);
+        let mut inner = TcpStream::connect(target).await.unwrap();
+        let mut proof = [0; 32];
+        outer.read_exact(&mut proof).await.unwrap();
+        inner.write_all(&proof).await.unwrap();
+        inner.read_exact(&mut proof).await.unwrap();
+        outer.write_all(&proof).await.unwrap();
+        assert_eq!(voter.next().await, Some(true));
+
+        let _queued = TcpStream::connect(address).await.unwrap();
+        if !is_orderly {
+            outer.set_zero_linger().unwrap();
+        }
+        drop(outer);
+        if is_orderly {
+            assert_eq!(voter.next().await, None);
+        }
+        assert_eq!(voter.next().await, Some(false));
+    }
+}
+
 #[tokio::test]
 async fn peers_that_watch_each_other_keep_one_connection_for_both() {
     for crashes_first in [true, false] {
