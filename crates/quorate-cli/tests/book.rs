@@ -250,9 +250,6 @@ fn the_quick_start_can_be_followed() {
         // The status has a version row only after the upgrade, which a read does not wait for.
         let is_upgraded = || peer.status()["version"].as_u64().filter(|it| *it > 1);
         eventually("the upgrade", is_upgraded);
-        // It has a failover row once the group has three voters.
-        let has_grown = || (peer.status()["crash_detection"] == "connection").then_some(());
-        eventually("three voters with crash detection", has_grown);
     }
     // The peer's output has the lines that the page shows.
     let shown = block(&page, "peer  ");
@@ -266,7 +263,11 @@ fn the_quick_start_can_be_followed() {
     let (banner, _) = banner.split_once("http://").unwrap();
     assert_eq!(first_words(banner), first_words(&shown));
 
-    let status = world.run(&["status"]).code(0).out;
+    // The status has a failover row only while the group can spare its leader.
+    let status = eventually("three voters with crash detection", || {
+        let status = world.run(&["status"]).code(0).out;
+        status.contains("failover    at once").then_some(status)
+    });
     let shown = block(&page, "peer        c484e35d54, follower");
     let until_peers = |text: &str| first_words(text.split("\n\n").next().unwrap());
     let mut found = until_peers(&status);

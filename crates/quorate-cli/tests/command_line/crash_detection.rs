@@ -28,17 +28,20 @@ fn await_detection(peers: &[Up], expected: &str) {
     }
 }
 
+fn await_line(world: &World, expected: &str) {
+    settles(expected, || {
+        let status = world.run(&["status"]).code(0).out;
+        status.contains(expected).then_some(()).ok_or(status)
+    });
+}
+
 #[test]
 fn a_killed_leader_is_replaced_without_an_election_timeout() {
     let world = World::new();
     let options: &[&str] = &["--log-level=trace"];
     let mut peers = group(&world, [options; 3]);
     await_detection(&peers, "connection");
-    let status = world.run(&["status"]).code(0).out;
-    assert!(
-        status.contains("at once if the leader's process ends"),
-        "{status}"
-    );
+    await_line(&world, "at once if the leader's process ends");
 
     peers[0].kill();
     for survivor in &peers[1..] {
@@ -53,14 +56,29 @@ fn one_voter_of_three_without_it_leaves_the_group_to_its_timeouts() {
     let world = World::new();
     let mut peers = group(&world, [&["--crash-port", "OFF"], &[], &[]]);
     await_detection(&peers, "timeout");
-    let status = world.run(&["status"]).code(0).out;
-    assert!(
-        status.contains("after an election timeout: some voters"),
-        "{status}"
-    );
+    await_line(&world, "after an election timeout: some voters");
     peers[0].kill();
     let written = Request::put("/v1/kv/key?timeout_ms=60000", "value").send(peers[1].http);
     assert_eq!(written.unwrap().status, 200);
+}
+
+#[test]
+fn a_group_that_cannot_spare_its_leader_shows_no_failover() {
+    let world = World::new();
+    let mut peers = group(&world, [&[], &[], &[]]);
+    await_detection(&peers, "connection");
+    peers[2].kill();
+    for survivor in &peers[..2] {
+        let status = settles("no spare voter", || {
+            let status = survivor.status();
+            if status["tolerated_failures"] == 0 {
+                Ok(status)
+            } else {
+                Err(status.to_string())
+            }
+        });
+        assert!(status["crash_detection"].is_null(), "{status}");
+    }
 }
 
 #[test]

@@ -122,7 +122,9 @@ impl CrashDetection {
             known.is_watched = true;
             detector.watch(known.link, known.ports);
         }
-        if !configuration.quorum(|voter| voter != leader) {
+        // A leader of release 0.1.2 or earlier reports no tolerance, so the voters are counted too.
+        let has_no_spare = matches!(view.fault_tolerance(), Some((0, _)));
+        if has_no_spare || !configuration.quorum(|voter| voter != leader) {
             return None;
         }
         let me = view.me.peer;
