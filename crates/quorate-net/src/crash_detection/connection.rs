@@ -13,7 +13,7 @@ use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpSocket, TcpStream},
     sync::{mpsc, watch},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use super::{
@@ -138,8 +138,7 @@ impl Connection {
             backoff.next_dial = Instant::now() + PATH_PAUSE;
             return None;
         };
-        let dialing = connect_from(self.fixed_ip, address);
-        let connected = self.handshake(dialing, Purpose::Hold).await;
+        let connected = self.connect(address, Purpose::Hold).await;
         backoff.on_dial();
         let peer = self.link.peer;
         let failed = |error: &io::Error| {
@@ -155,24 +154,35 @@ impl Connection {
             return;
         };
         let round_trip = self.link.round_trip().unwrap_or_default();
-        let dialing = async {
-            let dialing = connect_from(self.fixed_ip, address);
-            if end == End::Broken {
-                return dialing.await;
-            }
-            // A container's address ends with its process, and a firewall may hide closed ports.
-            // No refusal comes then, so any dial that does not succeed in time counts as one.
-            let dialed = timeout(DIAL_TIME + round_trip * 3, dialing).await;
-            let stream = dialed.ok().and_then(Result::ok);
-            stream.ok_or_else(|| io::Error::from(ConnectionRefused))
-        };
         // A dying process may still accept the probe, and then closes it without an answer.
-        let failure = self.handshake(dialing, Purpose::Probe).await.err();
-        if let Some(ConnectionRefused | ConnectionReset | BrokenPipe | UnexpectedEof) =
-            failure.map(|error| error.kind())
-        {
+        let is_gone = tokio::select! {
+            biased;
+            answer = self.connect(address, Purpose::Probe) => matches!(
+                answer.map_err(|error| error.kind()),
+                Err(ConnectionRefused | ConnectionReset | BrokenPipe | UnexpectedEof)
+            ),
+            () = self.dial_until_failure(address, round_trip), if end == End::Closed => true,
+        };
+        if is_gone {
             let link = self.link.id;
             self.report(Event::CrashHint { link, round_trip }).await;
+        }
+    }
+
+    /// Returns once the kernel at `address` has not accepted a dial in time. Cancel-safe.
+    ///
+    /// A container's address ends with its process, and a firewall may drop resets. A probe then
+    /// gets no refusal, even if the dying process has accepted it.
+    async fn dial_until_failure(&self, address: SocketAddr, round_trip: Duration) {
+        let patience = DIAL_TIME + round_trip * 2;
+        let mut pause = patience;
+        loop {
+            sleep(pause).await;
+            let dialed = timeout(patience, connect_from(self.fixed_ip, address)).await;
+            if !matches!(dialed, Ok(Ok(_))) {
+                return;
+            }
+            pause *= 2;
         }
     }
 
@@ -185,13 +195,9 @@ impl Connection {
         ports.address(remote.ip())
     }
 
-    async fn handshake(
-        &self,
-        dialing: impl Future<Output = io::Result<TcpStream>>,
-        purpose: Purpose,
-    ) -> io::Result<TcpStream> {
+    async fn connect(&self, address: SocketAddr, purpose: Purpose) -> io::Result<TcpStream> {
         let handshake = async {
-            let mut stream = dialing.await?;
+            let mut stream = connect_from(self.fixed_ip, address).await?;
             stream.write_all(&self.proofs.own(purpose)).await?;
             let mut answer = [0; 32];
             stream.read_exact(&mut answer).await?;

@@ -83,9 +83,10 @@ impl Firewall {
                     if let Ok(mut inner) = TcpStream::connect(target).await {
                         // The handshake passes, however slow the machine is.
                         let mut proof = [0; 32];
-                        outer.read_exact(&mut proof).await.unwrap();
-                        inner.write_all(&proof).await.unwrap();
-                        if inner.read_exact(&mut proof).await.is_ok() {
+                        if outer.read_exact(&mut proof).await.is_ok()
+                            && inner.write_all(&proof).await.is_ok()
+                            && inner.read_exact(&mut proof).await.is_ok()
+                        {
                             outer.write_all(&proof).await.unwrap();
                             let passing = copy_bidirectional(&mut outer, &mut inner);
                             drop(timeout(lifetime, passing).await);
@@ -114,7 +115,7 @@ async fn the_end_of_a_listener_and_its_connection_is_a_hint() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn an_unanswered_probe_is_a_hint_only_after_an_orderly_end() {
-    for is_orderly in [true, false] {
+    for (is_orderly, accepts_probe) in [(true, false), (true, true), (false, false)] {
         let (mut voter, leader) = pair().await;
         let ports = leader.detector.ports();
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
@@ -134,7 +135,11 @@ async fn an_unanswered_probe_is_a_hint_only_after_an_orderly_end() {
         outer.write_all(&proof).await.unwrap();
         assert_eq!(voter.next().await, Some(true));
 
-        let _queued = TcpStream::connect(address).await.unwrap();
+        // The queue has room for one connection.
+        let mut queued = Vec::new();
+        if !accepts_probe {
+            queued.push(TcpStream::connect(address).await.unwrap());
+        }
         if !is_orderly {
             outer.set_zero_linger().unwrap();
         }
@@ -143,6 +148,7 @@ async fn an_unanswered_probe_is_a_hint_only_after_an_orderly_end() {
             assert_eq!(voter.next().await, None);
         }
         assert_eq!(voter.next().await, Some(false));
+        drop(queued);
     }
 }
 
