@@ -11,7 +11,7 @@ use std::{
 };
 
 use quorate_client::unstable::clock::BootInstant;
-use tokio::{io::AsyncWriteExt as _, time::sleep};
+use tokio::{io::AsyncWriteExt as _, task::yield_now, time::sleep};
 
 use crate::{
     base::{
@@ -114,13 +114,20 @@ impl Job {
     /// Waits until the command ends or this process must, and forwards the other signals.
     pub(super) async fn next_event(&mut self, signals: &mut Signals) -> Result<Event, Failure> {
         let status = loop {
+            let ended = async {
+                let status = self.child.process.wait().await;
+                // Ctrl-C reaches both processes, and the runtime can learn of the command's end
+                // one poll before it learns of the signal. The signal must be reported first.
+                yield_now().await;
+                status
+            };
             tokio::select! {
                 biased;
                 signal = signals.next() => match signal.stops() {
                     true => return Ok(Event::Stop(signal)),
                     false => self.handle(signal),
                 },
-                status = self.child.process.wait() => break status,
+                status = ended => break status,
             }
         };
         status.map(Event::Ended).map_err(|error| {
