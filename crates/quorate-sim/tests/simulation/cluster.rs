@@ -54,6 +54,13 @@ pub(crate) fn assert_no_violation(world: &World) {
     assert!(world.violation().is_none(), "{}", world.report(0));
 }
 
+/// Returns the running peers that vote in the latest committed configuration.
+pub(crate) fn voters(world: &World) -> Vec<usize> {
+    let committed = world.configurations().pop().unwrap_or_default();
+    let votes = |peer: &usize| world.member(*peer).is_some_and(|it| committed.is_voter(it));
+    (0..world.peers()).filter(votes).collect()
+}
+
 /// Writes `keys` through `peer` at intervals of 0.5 ms, then waits for all acknowledgements.
 #[track_caller]
 pub(crate) fn write(world: &mut World, peer: usize, keys: std::ops::Range<u32>, size: u32) {

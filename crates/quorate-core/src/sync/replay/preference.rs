@@ -13,7 +13,7 @@ use crate::{
     time::Time,
 };
 
-/// The percent of the leader's rate at which another source replaces it.
+/// The percent of the leader's rate at which the other sources together replace it.
 const AS_GOOD: u64 = 75;
 
 /// The percent of another source's rate below which a source only holds up the others.
@@ -39,16 +39,18 @@ pub(super) fn leader_is_spared(
     // Answers that waited in no queue show only a lower bound of the leader's rate.
     let is_measured =
         leader.source.has_queue(leader.source.round_trip()) && !leader.source.is_forgotten(now);
-    loads.iter().filter(|it| !ranking.leads(it)).any(|load| {
+    let others = || loads.iter().filter(|load| !ranking.leads(load));
+    let is_quick = |load: &Load<'_>| {
         // A thin link's queue lengthens its round trip, so the leader's distance is the measure.
         let round_trip = (load.source.round_trip()).min(raft.round_trip_to(leader.member));
-        let is_quick = ranking.helps(now, load) && !load.source.has_queue(round_trip);
-        let is_as_good = load.source.is_open(now)
-            && load.source.missed() == 0
-            && load.source.percent_of(leader.source) >= Some(AS_GOOD)
-            && is_measured;
-        is_quick || (is_judged && is_as_good)
-    })
+        ranking.helps(now, load) && !load.source.has_queue(round_trip)
+    };
+    // Other replays may share these sources, so that each alone seems slower than the leader.
+    let together = others()
+        .filter(|load| load.source.is_open(now) && load.source.missed() == 0)
+        .filter_map(|load| load.source.percent_of(leader.source))
+        .fold(0, u64::saturating_add);
+    others().any(is_quick) || (is_judged && is_measured && together >= AS_GOOD)
 }
 
 /// Returns the leader and the sources that are not thin. A source that gets no request must not

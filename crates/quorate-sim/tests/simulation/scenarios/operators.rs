@@ -10,7 +10,7 @@ use quorate_core::{
 use quorate_sim::{AnyFamily, DurationRange, Keep, SHORT, Scenario, Storage, World, run_scenario};
 
 use crate::{
-    cluster::{assert_no_violation, restores, settle, wait, world, write},
+    cluster::{assert_no_violation, restores, settle, voters, wait, world, write},
     scaled,
 };
 
@@ -36,13 +36,6 @@ fn ask(world: &mut World, at: usize, change: MemberChange, of: usize) -> Result<
     let number = number.expect("the peer is running");
     wait(world, 6, "reply", |it| it.member_reply(number).is_some());
     world.member_reply(number).expect("the request is answered")
-}
-
-/// Returns the running voters of the latest committed configuration.
-fn voters(world: &World) -> Vec<usize> {
-    let committed = world.configurations().pop().expect("a configuration");
-    let votes = |peer: &usize| world.member(*peer).is_some_and(|it| committed.is_voter(it));
-    (0..world.peers()).filter(votes).collect()
 }
 
 /// Runs for longer than any automatic change takes.

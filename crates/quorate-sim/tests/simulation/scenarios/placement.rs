@@ -6,7 +6,7 @@ use quorate_core::{Bootstrap, MemberChange};
 use quorate_sim::{AnyFamily, Keep, Storage, World, run_scenario};
 
 use crate::{
-    cluster::{assert_no_violation, settle, wait, world, write_with_retries},
+    cluster::{assert_no_violation, settle, voters, wait, world, write_with_retries},
     scaled,
 };
 
@@ -21,12 +21,6 @@ fn one_by_one(seed: u64, count: usize, voters: usize) -> World {
             plan.start = Duration::from_secs(turn);
         }
     })
-}
-
-fn voters(world: &World) -> Vec<usize> {
-    let committed = world.configurations().pop().unwrap_or_default();
-    let votes = |peer: &usize| world.member(*peer).is_some_and(|it| committed.is_voter(it));
-    (0..world.peers()).filter(votes).collect()
 }
 
 #[track_caller]

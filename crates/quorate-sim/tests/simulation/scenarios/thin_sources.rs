@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_core::{Bootstrap, GroupEvent, Refusal, unstable::replay};
 use quorate_sim::{DurationRange, FaultKind, Storage, World};
 
-use crate::cluster::{assert_no_violation, events, restores, settle, wait, world, write};
+use crate::cluster::{assert_no_violation, events, restores, settle, voters, wait, world, write};
 
 /// Bytes per second. Only a limited link counts its traffic.
 const FAST: u64 = 100_000_000;
@@ -17,6 +17,7 @@ const THIN: u64 = 32_000;
 
 const MB: u32 = 1_000_000;
 const STATE: u32 = 12 * MB;
+const READERS_GAP: u32 = 4 * MB;
 
 /// Three voters, of which `late` misses writes.
 struct Group {
@@ -443,4 +444,60 @@ fn large_values_under_new_keys_are_replayed() {
     group.world.start(group.late);
     group.catch_up();
     assert_eq!(restores(&group.world, group.late), 0);
+}
+
+/// Returns the time in which two readers replay their gaps from three voters with this `uplink`,
+/// and the bytes that the leader has sent.
+fn two_readers(seed: u64, uplink: u64) -> (Duration, u64) {
+    let modes = [[Bootstrap::Expect(3); 3].as_slice(), &[Bootstrap::Join; 2]].concat();
+    let mut world = world(seed, &modes, |scenario| {
+        scenario.storage = Storage::Disk;
+        scenario.profile.keep_log = true;
+        scenario.profile.voters = 3;
+    });
+    settle(&mut world);
+    let leader = world.leader().expect("a leader");
+    write(&mut world, leader, 10_000..10_000 + STATE / 40_000, 40_000);
+    settle(&mut world);
+    let voters = voters(&world);
+    let readers = Vec::from_iter((0..modes.len()).filter(|peer| !voters.contains(peer)));
+    assert_eq!(readers.len(), 2);
+    for &reader in &readers {
+        assert!(world.kill(reader));
+    }
+    for first in (0..READERS_GAP / 2_000).step_by(500) {
+        write(&mut world, leader, first..first + 500, 2_000);
+    }
+    world.run_for(Duration::from_secs(2));
+    for voter in voters {
+        world.set_bandwidth(voter, Some(uplink), Some(FAST));
+    }
+    let began = world.now();
+    let wanted = world.view(leader).expect("it runs").commit;
+    for &reader in &readers {
+        world.start(reader);
+    }
+    wait(&mut world, 120, "returns", |world| {
+        let mut views = readers.iter().map(|reader| world.view(*reader));
+        views.all(|view| view.is_some_and(|view| view.applied.index >= wanted))
+    });
+    assert_no_violation(&world);
+    assert!(readers.iter().all(|reader| restores(&world, *reader) == 0));
+    (world.now() - began, world.traffic(leader).0)
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_leader_sends_little_if_replays_share_the_uplinks_of_the_followers() {
+    for uplink in [125_000, 500_000] {
+        for seed in 0..2 {
+            let (took, sent) = two_readers(seed, uplink);
+            let capacity = uplink * took.as_millis() as u64 / 1_000;
+            let case = format!("{uplink} B/s, seed {seed}");
+            assert!(sent < capacity / 2, "{case}: {sent} of {capacity}");
+            // The two followers alone would have sent both gaps within this time.
+            let needed = Duration::from_secs(u64::from(READERS_GAP) / uplink);
+            assert!(took < needed * 11 / 10, "{case}: {took:?}");
+        }
+    }
 }
