@@ -11,8 +11,9 @@
 //!    |              silence                  |
 //! ```
 //!
-//! A NAT or a firewall can end the connection too. Its end therefore causes a *probe*: a second
-//! connection, which a running peer answers and closes. Only a refused probe becomes an
+//! A NAT or a firewall can end the connection too, usually by a reset. So a reset counts only if
+//! the other peer has announced that its own kernel sends one. An end that counts causes a *probe*:
+//! a second connection, which a running peer answers and closes. Only a refused probe becomes an
 //! [`Event::CrashHint`](crate::Event::CrashHint), and the core checks even that on the link. If the
 //! connection was closed in order, a dial that no kernel answers counts as refused.
 //!
@@ -39,7 +40,7 @@ use tokio::{
 };
 
 use self::{connection::Connection, proof::Proofs};
-use crate::{Transport, fixed_address::fixed_address};
+use crate::{Transport, fixed_address::fixed_address, platform};
 
 /// The TCP ports on which a peer listens. 0 stands for none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -51,6 +52,8 @@ pub struct CrashPorts {
     pub v6: u16,
     /// The only address on which the peer listens, unless that is a loopback address.
     pub fixed_ip: Option<IpAddr>,
+    /// Whether the peer's kernel resets the connections of a dead process.
+    pub resets_at_exit: bool,
 }
 
 impl CrashPorts {
@@ -103,7 +106,10 @@ impl CrashDetector {
     pub fn start(transport: &Transport, port: u16) -> io::Result<Self> {
         let mut detector = Self {
             transport: transport.clone(),
-            ports: CrashPorts::default(),
+            ports: CrashPorts {
+                resets_at_exit: platform::RESETS_AT_EXIT,
+                ..CrashPorts::default()
+            },
             links: Links::default(),
             tasks: JoinSet::new(),
         };
@@ -206,6 +212,7 @@ mod tests {
                 v4: 4,
                 v6: 6,
                 fixed_ip: fixed.map(|ip| ip.parse().unwrap()),
+                resets_at_exit: false,
             };
             let address = ports.address(remote.parse().unwrap()).unwrap();
             assert_eq!(address.to_string(), expected);

@@ -14,6 +14,9 @@ pub(crate) use windows::*;
 /// On Windows the option would let it take a port that is in use.
 pub(crate) const REUSES_ADDRESS: bool = cfg!(unix);
 
+/// Whether the kernel resets the TCP connections of a dead process, instead of closing them.
+pub(crate) const RESETS_AT_EXIT: bool = cfg!(windows);
+
 /// Whether a socket that is bound to a multicast group can also send.
 #[cfg(feature = "mdns")]
 pub(crate) const SENDS_FROM_GROUP: bool = cfg!(target_os = "linux");

@@ -51,7 +51,7 @@ const DIAL_TIME: Duration = Duration::from_millis(5);
 /// How a connection has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// In order, as the kernel closes the connections of a dead process.
+    /// In order, as most kernels close the connections of a dead process.
     Closed,
     /// By a reset or a timeout, as a NAT or a firewall ends a connection.
     Broken,
@@ -120,7 +120,9 @@ impl Connection {
                 continue;
             }
             if let Some(since) = connected_at.take() {
-                self.probe(end).await;
+                if self.may_be_crash(end) {
+                    self.probe(end).await;
+                }
                 if since.elapsed() >= STABLE_AGE {
                     backoff = Backoff::new();
                 }
@@ -145,6 +147,12 @@ impl Connection {
             tracing::debug!(?peer, %address, %error, "no connection for crash detection");
         };
         connected.inspect_err(failed).ok().map(kept_alive)
+    }
+
+    /// Returns true if the other peer's kernel ends a dead process's connections in this way.
+    fn may_be_crash(&self, end: End) -> bool {
+        let ports = *self.wants.borrow();
+        end == End::Closed || ports.is_some_and(|ports| ports.resets_at_exit)
     }
 
     /// Reports a hint if the other peer's listener is gone.

@@ -16,6 +16,7 @@ use quorate_net::{
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional},
     net::{TcpListener, TcpStream},
+    sync::Barrier,
     time::{Instant, timeout},
 };
 
@@ -61,13 +62,22 @@ async fn pair() -> (End, End) {
 }
 
 /// A TCP proxy that counts its connections, and ends each after `lifetime`.
-#[derive(Default)]
 struct Firewall {
     total: AtomicUsize,
     open: AtomicUsize,
+    together: Barrier,
 }
 
 impl Firewall {
+    /// Returns a firewall that holds each dial until `together` of them are under way.
+    fn new(together: usize) -> Arc<Self> {
+        Arc::new(Self {
+            total: AtomicUsize::new(0),
+            open: AtomicUsize::new(0),
+            together: Barrier::new(together),
+        })
+    }
+
     async fn before(self: &Arc<Self>, ports: CrashPorts, lifetime: Duration) -> CrashPorts {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let v4 = listener.local_addr().unwrap().port();
@@ -79,6 +89,7 @@ impl Firewall {
                 firewall.open.fetch_add(1, Ordering::Relaxed);
                 let firewall = Arc::clone(&firewall);
                 tokio::spawn(async move {
+                    firewall.together.wait().await;
                     let target = (Ipv4Addr::LOCALHOST, ports.v4);
                     if let Ok(mut inner) = TcpStream::connect(target).await {
                         // The handshake passes, however slow the machine is.
@@ -111,19 +122,28 @@ async fn the_end_of_a_listener_and_its_connection_is_a_hint() {
     assert_eq!(voter.next().await, Some(false));
 }
 
-/// Linux drops the dials to a listener whose queue is full, as if its machine were gone.
-#[cfg(target_os = "linux")]
-#[tokio::test]
-async fn an_unanswered_probe_is_a_hint_only_after_an_orderly_end() {
-    for (is_orderly, accepts_probe) in [(true, false), (true, true), (false, false)] {
+/// A voter that watches its leader through a proxy, whose queue has room for one connection.
+struct Proxied {
+    voter: End,
+    _leader: End,
+    proxy: TcpListener,
+    /// The proxy's connection to the voter.
+    outer: TcpStream,
+    _inner: TcpStream,
+}
+
+impl Proxied {
+    async fn new(resets_at_exit: bool) -> Self {
         let (mut voter, leader) = pair().await;
         let ports = leader.detector.ports();
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
         let proxy = socket.listen(0).unwrap();
-        let address = proxy.local_addr().unwrap();
-        let v4 = address.port();
-        voter.watch(CrashPorts { v4, ..ports });
+        voter.watch(CrashPorts {
+            v4: proxy.local_addr().unwrap().port(),
+            resets_at_exit,
+            ..ports
+        });
 
         let (mut outer, _) = proxy.accept().await.unwrap();
         let target = (Ipv4Addr::LOCALHOST, ports.v4);
@@ -134,20 +154,49 @@ async fn an_unanswered_probe_is_a_hint_only_after_an_orderly_end() {
         inner.read_exact(&mut proof).await.unwrap();
         outer.write_all(&proof).await.unwrap();
         assert_eq!(voter.next().await, Some(true));
+        Self {
+            voter,
+            _leader: leader,
+            proxy,
+            outer,
+            _inner: inner,
+        }
+    }
+}
 
-        // The queue has room for one connection.
+#[tokio::test]
+async fn a_reset_and_a_refused_probe_are_a_hint_only_if_the_leaders_kernel_resets() {
+    for resets_at_exit in [false, true] {
+        let mut proxied = Proxied::new(resets_at_exit).await;
+        drop(proxied.proxy);
+        proxied.outer.set_zero_linger().unwrap();
+        drop(proxied.outer);
+        if resets_at_exit {
+            assert_eq!(proxied.voter.next().await, None);
+        }
+        assert_eq!(proxied.voter.next().await, Some(false));
+    }
+}
+
+/// Linux drops the dials to a listener whose queue is full, as if its machine were gone.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn an_unanswered_probe_is_a_hint_only_after_an_orderly_end() {
+    for (is_orderly, accepts_probe) in [(true, false), (true, true), (false, false)] {
+        let mut proxied = Proxied::new(true).await;
         let mut queued = Vec::new();
         if !accepts_probe {
+            let address = proxied.proxy.local_addr().unwrap();
             queued.push(TcpStream::connect(address).await.unwrap());
         }
         if !is_orderly {
-            outer.set_zero_linger().unwrap();
+            proxied.outer.set_zero_linger().unwrap();
         }
-        drop(outer);
+        drop(proxied.outer);
         if is_orderly {
-            assert_eq!(voter.next().await, None);
+            assert_eq!(proxied.voter.next().await, None);
         }
-        assert_eq!(voter.next().await, Some(false));
+        assert_eq!(proxied.voter.next().await, Some(false));
         drop(queued);
     }
 }
@@ -156,7 +205,8 @@ async fn an_unanswered_probe_is_a_hint_only_after_an_orderly_end() {
 async fn peers_that_watch_each_other_keep_one_connection_for_both() {
     for crashes_first in [true, false] {
         let (mut one, mut other) = pair().await;
-        let firewall = Arc::new(Firewall::default());
+        // A peer that has already accepted a connection would not dial.
+        let firewall = Firewall::new(2);
         let to_one = firewall.before(one.detector.ports(), PATIENCE).await;
         one.watch(firewall.before(other.detector.ports(), PATIENCE).await);
         other.watch(to_one);
@@ -181,7 +231,7 @@ async fn peers_that_watch_each_other_keep_one_connection_for_both() {
 #[tokio::test]
 async fn a_firewall_that_ends_connections_causes_no_hint_and_ever_fewer_dials() {
     let (mut voter, leader) = pair().await;
-    let firewall = Arc::new(Firewall::default());
+    let firewall = Firewall::new(1);
     let began = Instant::now();
     voter.watch(
         firewall

@@ -5,10 +5,11 @@
 //! Every member can thus see which voters would notice a crash of the leader:
 //!
 //! ```text
-//! CRASH_DETECTION_FRAME  IPv4 port:2  IPv6 port:2  IP:16  the prefix of each connected peer:8...
+//! CRASH_DETECTION_FRAME  IPv4 port:2  IPv6 port:2  resets:1  IP:16  each connected peer:8...
 //! ```
 //!
-//! The IP is the only one on which the peer listens, mapped to IPv6, or else all zeros.
+//! The IP is the only one on which the peer listens, mapped to IPv6, or else all zeros. `resets`
+//! is 1 if its kernel resets the connections of a dead process. A peer is named by its [`Prefix`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -90,7 +91,7 @@ impl CrashDetection {
 
     /// Handles a frame for which [`is_frame`] is true.
     fn on_frame(&mut self, link: LinkId, peer: PeerId, frame: &[u8]) {
-        let [_, _, a, b, c, d, ref rest @ ..] = *frame else {
+        let [_, _, a, b, c, d, resets, ref rest @ ..] = *frame else {
             return;
         };
         let Some((ip, connected)) = rest.split_first_chunk::<16>() else {
@@ -103,6 +104,7 @@ impl CrashDetection {
                 v4: u16::from_le_bytes([a, b]),
                 v6: u16::from_le_bytes([c, d]),
                 fixed_ip: (!ip.is_unspecified()).then_some(ip),
+                resets_at_exit: resets != 0,
             },
             connected: connected.as_chunks().0.to_vec(),
             is_watched: false,
@@ -155,13 +157,16 @@ impl CrashDetection {
     }
 
     fn announcement(&self) -> Option<Bytes> {
-        let CrashPorts { v4, v6, fixed_ip } = self.detector.as_ref()?.ports();
-        let ip = match fixed_ip {
+        let ports = self.detector.as_ref()?.ports();
+        let ip = match ports.fixed_ip {
             Some(IpAddr::V4(ip)) => ip.to_ipv6_mapped(),
             Some(IpAddr::V6(ip)) => ip,
             None => Ipv6Addr::UNSPECIFIED,
         };
-        let mut frame = [CRASH_DETECTION_FRAME, v4.to_le_bytes(), v6.to_le_bytes()].concat();
+        let mut frame = CRASH_DETECTION_FRAME.to_vec();
+        frame.extend(ports.v4.to_le_bytes());
+        frame.extend(ports.v6.to_le_bytes());
+        frame.push(u8::from(ports.resets_at_exit));
         frame.extend(ip.octets());
         let room = (CONTROL_FRAME - frame.len()) / size_of::<Prefix>();
         frame.extend(self.connected.values().take(room).flatten());
@@ -229,7 +234,7 @@ mod tests {
                         detection.on_authenticated(link, other);
                         detection.on_connection(link, is_connected);
                     } else {
-                        let mut frame = vec![0; 22];
+                        let mut frame = vec![0; 23];
                         frame.extend(is_connected.then(|| prefix(other)).into_iter().flatten());
                         detection.on_frame(link, peer, &frame);
                     }
