@@ -305,7 +305,8 @@ impl Raft {
         if granted {
             self.give_up_turn(now, out);
         } else if outranks {
-            self.ask_rival_again(from, out);
+            out.mark("raft.rival_asked_again");
+            self.ask(now, out);
         }
     }
 
@@ -335,10 +336,16 @@ impl Raft {
             return;
         }
         let from = self.answer_of(from);
+        let retry_at = self.early_retry(now);
         let Some(campaign) = self.role.pre_candidate_mut() else {
             return;
         };
         if campaign.term != asked {
+            return;
+        }
+        if !granted && let Some(retry_at) = retry_at {
+            out.mark("raft.early_refusal");
+            campaign.ask_again_at = campaign.ask_again_at.min(retry_at);
             return;
         }
         campaign.answered.insert(from);

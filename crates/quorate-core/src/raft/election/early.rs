@@ -4,12 +4,13 @@
 //! vote. The voters therefore take turns in the order of their ids. The next voter's turn comes if
 //! a log cannot win.
 //!
-//! After a crash hint the turns are a few round trips long, so two pre-votes can overlap. Two rules
-//! then leave one candidate:
+//! After a crash hint the turns are a few round trips long, so two pre-votes can overlap. These
+//! rules then leave one candidate, which can win:
 //!
+//! - No refusal is final, because the voter may not have had its own hint yet.
 //! - A voter that grants a pre-vote gives up its own turn.
 //! - A pre-candidate refuses a rival that it *outranks*, by a longer log or else by an earlier
-//!   turn. It also asks that rival again, which may have refused before it got its own hint.
+//!   turn. It also repeats its requests at once, so that the rival gives up.
 //!
 //! An early campaign is safe, because a peer that still hears a leader refuses the pre-vote.
 
@@ -21,11 +22,13 @@ use crate::{
     outbox::Outbox,
     raft::{Raft, role::Cause},
     time::Time,
-    wire::Message,
 };
 
 /// The length of a turn after a crash hint, apart from its round trips.
 const SHORTEST_TURN: Duration = Duration::from_millis(2);
+
+/// The time since a hint, divided by this, is added to the pause before a repeated pre-vote.
+const RETRY_SHARE: u32 = 4;
 
 impl Raft {
     /// Handles a graceful shutdown of `member`.
@@ -72,17 +75,12 @@ impl Raft {
             && (self.log.last(), Reverse(self.me)) > (last, Reverse(rival))
     }
 
-    /// Repeats the PreVote request to an outranked rival that has refused it.
-    pub(super) fn ask_rival_again(&mut self, rival: Member, out: &mut Outbox) {
-        let last = self.log.last();
-        if let Some(campaign) = self.role.pre_candidate_mut()
-            && !campaign.granted.contains(&rival)
-            && campaign.answered.remove(&rival)
-        {
-            out.mark("raft.rival_asked_again");
-            let term = campaign.term;
-            out.send(rival, Message::PreVote { term, last });
-        }
+    /// Returns when a refused pre-vote is repeated, during an early election. The pause grows with
+    /// the time since the hint, because the other voter may never get one.
+    pub(super) fn early_retry(&self, now: Time) -> Option<Time> {
+        let left = self.election.early_until.since(now);
+        let waited = self.profile.election_min.saturating_sub(left);
+        (!left.is_zero()).then(|| now.after(SHORTEST_TURN + waited / RETRY_SHARE))
     }
 
     /// Falls back to the election timeout, because this peer has granted a pre-vote.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::{Bootstrap, GroupProfile, Term};
+use quorate_core::{Bootstrap, GroupProfile, PeerId, Purpose, Random, Term};
 use quorate_sim::{
     DurationRange, FaultKind, World,
     unstable::{give_crash_hints, hint_at_crash},
@@ -78,6 +78,30 @@ fn hints_at_different_times_still_need_no_timeout() {
         assert_no_violation(&world);
     }
     assert!(has_asked_again);
+}
+
+#[test]
+fn five_voters_need_no_timeout_whenever_their_hints_come() {
+    for seed in 0..scaled(12, 300) {
+        let (mut world, leader) = group(seed % 8, 5);
+        let mut followers = Vec::from_iter((1..5).map(|place| (leader + place) % 5));
+        let mut random = Random::new(seed, PeerId([0; 32]));
+        let mut below = |end: usize| random.draw(Purpose::Run) as usize % end;
+        // Without one follower, the candidate needs every other one.
+        if seed % 3 != 0 {
+            assert!(world.kill(followers.remove(below(4))));
+        }
+        assert!(world.kill(leader));
+        give_crash_hints(&mut world, 0);
+        while !followers.is_empty() {
+            world.run_for(Duration::from_micros(below(10_000) as u64));
+            let next = followers.remove(below(followers.len()));
+            hint_at_crash(&mut world, next, leader);
+        }
+        let took = failover(&mut world, leader);
+        assert!(took < without_timeout(), "seed {seed}: {took:?}");
+        assert_no_violation(&world);
+    }
 }
 
 #[test]
